@@ -72,7 +72,7 @@ $(DOCS_MARK): $(MARK)
 	$(INSTALL) -e '.[docs]'
 	touch $(DOCS_MARK)
 
-# The longest trainings come first, so that no core waits at the end.
+# The longest runs come first, so that no core waits at the end.
 DEMO_CONFIGS := $(patsubst %,docs/demo/%.toml,vm storage budget task task_maskable_ppo)
 
 demo: $(COMPILER_MARK)  ## train briefly on all four problems, and compare the agents with the heuristics
@@ -85,11 +85,9 @@ demo-kernels:
 
 demo-commands: $(LIBRARY_MARK)
 	@rm -rf out/demo
-	@echo 'These short trainings start from nothing. The pretrained agents beside them are longer, selected ones.'
+	@echo 'Training five agents from scratch, each for well under a minute of CPU time.'
 	$(BIN)/allocenv train $(DEMO_CONFIGS) --out out/demo/runs
-	$(BIN)/allocenv evaluate out/demo/runs --limit 20 --processes 1
-	$(BIN)/allocenv compare out/demo/runs --html out/demo/report.html >/dev/null
-	@echo 'Open out/demo/report.html in a browser, and watch the curves: $(BIN)/tensorboard --logdir out/demo/runs'
+	@$(BIN)/python -m docs.demo.finish out/demo
 
 # The tests of the commands reach these too. Their own tests compile many more kernels, and run if ARGS covers them.
 DETAILS := $(addprefix tools/,vm storage missions) $(addprefix problems/,vm/readers vm/solvers storage/readers task/solvers budget/solvers)

@@ -38,6 +38,7 @@ OBSERVATION_KEYS = {"slots", "bins", "context", "slot_mask", "slot_bin", "stage"
 #: The configs whose agents need another kind of action, observation or simulation. Each has its own charts.
 OTHER_SETTINGS = {
     "storage/harmonia": {"loop": "open", "accounting": "background"},
+    "storage/saving": {"reward": "saving"},
     "task/preassign": {"action": "entity"},
     "task/preassign_almighty": {"preset": "almighty", "action": "entity"},
     "vm/plain": {"observation": "plain"},
@@ -336,8 +337,9 @@ def test_evaluate_plays_the_main_baselines_on_a_generated_file(name, generated_f
 
     problem = allocenv.make_problem(name)
     baselines = spec_of(problem).report.baselines(problem)
-    assert set(read_results(tmp_path / "results").methods) == set(baselines) - {None}
-    assert f"(source: {generated_file}):" in " ".join(out.split())
+    expected = {*baselines._replace(rivals=None), *baselines.rivals} - {None}  # rivals play on a user's data
+    assert set(read_results(tmp_path / "results").methods) == expected
+    assert f"{generated_file}:" in " ".join(out.split())
     assert max(len(line) for line in out.splitlines() if "─" in line) <= 100
 
 

@@ -304,7 +304,7 @@ def test_a_second_round_is_compared_with_the_first_and_cannot_replace_it():
 
 
 @pytest.mark.slow
-def test_a_run_knows_its_input_by_any_path_and_takes_no_other_file_for_it(cli, fails):
+def test_a_run_knows_its_input_by_any_path_and_takes_no_other_file_for_it(cli, fails, caplog):
     run = train("storage", {"episode": 20}, input=write_trace(n_requests=300))
     options = [f"--set={setting}" for setting in format_assignments(BRIEF | {"episode": 20})]
 
@@ -312,6 +312,11 @@ def test_a_run_knows_its_input_by_any_path_and_takes_no_other_file_for_it(cli, f
 
     assert status == 0
     assert re.search(rf"Use .*Finished: {re.escape(os.fspath(run))}", out, re.S)
+
+    with open("trace.csv", "a", encoding="utf-8") as trace:
+        trace.write(Path("trace.csv").read_text("utf-8").splitlines(keepends=True)[-1])
+    assert cli("evaluate", run, "--against", "naive")[0] == 0
+    assert "trace.csv has grown since" in caplog.text
 
     write_trace(n_requests=300, seed=1)
     assert "trace.csv is not the test file" in fails("evaluate", run)

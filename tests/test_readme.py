@@ -28,6 +28,7 @@ SAMPLE_OPTIONS = {
     "storage-real": "--limit 1 --against heat,two_stage",
     "storage-real-migration": "--limit 1 --against heat,migration",
     "task-instances-teams": "--limit 1 --against linear_cma,tuned_patience,greedy",
+    "task-members": "--limit 1 --against members,linear_cma,greedy",
     "missions-aircraft": "--limit 2 --against critical_path,linear,two_stage",
     "missions-dcmrta": "--limit 1 --against two_stage,linear,earliest_start,published_rl_lf",
     "missions-heteromrta": "--limit 1 --against two_stage,linear,earliest_start,published_ctas_d",

@@ -118,7 +118,7 @@ class RunData:
             return ""
         if self.validation == self.train:
             return "the agent has seen all of its source"
-        return "its `source` has chosen the checkpoint"
+        return "its checkpoint was selected on its `source`"
 
     def test_params(self, params: Mapping[str, Any]) -> dict[str, Any]:
         """Return the run's parameters with its test files as the source, if it has any of their own."""

@@ -174,7 +174,7 @@ def _group_by_decision(
     decisions = policy.choose(view, candidates, ranges)
     if decisions is None:
         problem.observed(view)  # raises the error that names the feature
-        raise FloatingPointError("The training has diverged: a score is not finite.")
+        raise FloatingPointError("Training has diverged: a score is not finite.")
 
     groups: dict[tuple[int, int], list[int]] = {}
     for candidate, decision in zip(candidates, decisions, strict=True):

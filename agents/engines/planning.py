@@ -151,7 +151,7 @@ def _validate_together(configs: Sequence[RunConfig], options: TrainOptions) -> N
     if options.callback is not None:
         if len(configs) > 1:
             raise ArgumentError(
-                f"callback: it is for one training, but this call has {len(configs)}. Train each alone."
+                f"callback: it works with a single run, but this call has {len(configs)}. Train them one at a time."
             )
         validate_callback(options.callback, configs[0])
 

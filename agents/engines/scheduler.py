@@ -121,7 +121,7 @@ def _validate_use_for_ray(trainings: Sequence[Training]) -> None:
 def _introduction(trainings: Sequence[Training]) -> Iterator[str]:
     problem_folders = {training.rivals.problem_folder for training in trainings}
     yield f"To watch the curves: tensorboard --logdir {command_line(Path(os.path.commonpath(list(problem_folders))))}"
-    yield "Scores are those of the validation instances: 0 is the naive method, and 1 the best heuristic."
+    yield "Scores are measured on validation instances: 0 = naive baseline, 1 = best heuristic."
 
 
 def _clear_folders(trainings: Sequence[Training]) -> None:

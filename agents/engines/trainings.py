@@ -92,7 +92,7 @@ class Training:
                 n_losses[checkpoint] += 1
                 if engine.engine != "ray" or n_losses[checkpoint] > MAX_RESTARTS:
                     raise
-                _log.warning("Warning: a worker or a node was lost. The training goes on from its last checkpoint.")
+                _log.warning("Warning: a worker or a node was lost. Training continues from the last checkpoint.")
 
     def _run_session(
         self, engine: EngineOptions, stop_requested: threading.Event, iteration_callback: loop.IterationCallback | None

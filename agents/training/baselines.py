@@ -41,7 +41,7 @@ KINDS = ("naive", "rule", "learned", "ceiling", "exact")
 EXACT_SECONDS = 1.0  # for all instances together; the other solvers finish their episodes
 LITTLE_ROOM = 0.01
 
-NO_NAIVE_PLANS = "the naive method, by default random play, has invalid plans"
+NO_NAIVE_PLANS = "the naive baseline, which is random play by default, has invalid plans"
 BOUND = "bound"  # the baseline that is not a solver
 POLL_SECONDS = 0.01  # how long training waits for the baselines after each iteration
 

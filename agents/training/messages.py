@@ -20,12 +20,12 @@ from allocenv.core.reporting.score import ObjectiveLabel
 
 #: The remark in the row of each kind of baseline, and of the bound.
 BASELINE_REMARKS = {
-    "naive": "naive",
+    "naive": "naive baseline",
     "rule": "best heuristic",
-    "learned": "a policy that was trained earlier",
+    "learned": "a pretrained policy",
     "ceiling": "shows how much there is to gain",
     "exact": "the proven optimum",
-    BOUND: "no policy can be better than this",
+    BOUND: "no policy can beat this",
 }
 
 
@@ -61,12 +61,12 @@ class TrainingMessages:
     def print_table_header(self) -> None:
         """Begin the table of baselines and validations, whose rows follow as they become known."""
         if self.has_table:
-            self.progress.print(f"On the validation instances: {self.label}")
+            self.progress.print(f"Validation results. Objective: {self.label}.")
             self.progress.print(_table_row("policy", "objective", "score", "difference"))
 
     def print_baselines_failure(self) -> None:
         """Say what follows from an error in the baselines."""
-        self.progress.print("The training goes on without scores. The same command will try the baselines again.")
+        self.progress.print("Training continues without scores. Running the same command again retries the baselines.")
 
     def print_stop(self, step: int) -> None:
         """Say where an interrupted training has stopped."""
@@ -81,7 +81,7 @@ class TrainingMessages:
             self._print_baseline_rows(baselines)
 
         if self.computes_baselines and baselines.is_rule_nearly_optimal:
-            distance = f"within {100 * baselines.room:.2g} % of the optimum" if baselines.room else "optimal"
+            distance = f"within {100 * baselines.room:.2g}% of the optimum" if baselines.room else "optimal"
             self.progress.print(f"Note: {baselines.rule} is proven to be {distance} here, so expect a tie at best.")
 
     def print_evaluation(self, step: int, metrics: Metrics, is_best: bool) -> None:
@@ -121,7 +121,8 @@ class TrainingMessages:
             self.progress.print(f"The table has no scores: {NO_NAIVE_PLANS}.")
         elif baselines.scale is None:
             self.progress.print(
-                "The table has no scores, since these instances do not prove a heuristic better than the naive one."
+                "The table has no scores: they need a significant gap between the heuristic and the naive baseline, "
+                "measured on several instances."
             )
 
     def _row(self, policy: str, metrics: Metrics, remark: str) -> str:
@@ -135,7 +136,7 @@ class TrainingMessages:
         rule_cost = baselines.metrics[baselines.rule][OBJECTIVE] if baselines.rule else 0.0
         if rule_cost in (0.0, metrics[OBJECTIVE]) or not ValidationRank.of(metrics).is_valid:
             return ""
-        return f"{self.label.natural(100 * (metrics[OBJECTIVE] - rule_cost) / abs(rule_cost)):+,.1f} %"
+        return f"{self.label.natural(100 * (metrics[OBJECTIVE] - rule_cost) / abs(rule_cost)):+,.1f}%"
 
 
 def _table_row(policy: str, objective: str, score: str, difference: str, remark: str = "") -> str:

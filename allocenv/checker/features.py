@@ -136,7 +136,7 @@ class FeatureSurvey:
             seen = f"{label} is {mean:g} in all random episodes, so an agent may learn nothing about it"
             if holds_constants:
                 seen += ", and then keeps it at that value whatever it is shown"
-            return seen, "Let it vary between the training's instances, or leave it out"
+            return seen, "Let it vary between training instances, or leave it out"
 
         spread = np.sqrt(moments.variances[column])
         spread_within = np.sqrt(self._within_views[group].variances[column])

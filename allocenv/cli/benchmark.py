@@ -57,9 +57,9 @@ def benchmark_command(
 ) -> None:
     """Train algorithms on all problems, and score them on one scale.
 
-    A score of 0 is the naive method of a task, and 1 its best heuristic. The tables and the plot cover every algorithm
-    in the folder --out, so you can add one at a time. After an interruption, the same command goes on with the missing
-    runs. The exit status is 1 if a run of the named algorithms has failed.
+    On each task, the naive baseline scores 0 and the reference scores 1; --list names both. The tables and the plot
+    cover every algorithm in the folder --out, so you can add one at a time. After an interruption, the same command
+    continues with the missing runs. The exit status is 1 if a run of the named algorithms has failed.
     """
     from allocenv.evaluation.suite.files import results_folder
     from allocenv.evaluation.suite.scoring.tables import print_results, tasks_grid

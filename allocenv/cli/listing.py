@@ -104,7 +104,7 @@ def _describe_scale(heading: str, problem: Problem) -> str:
         return objective
 
     rule = rules[0] if len(rules) == 1 else f"one of {', '.join(rules)}"
-    return f"{objective}\n  The naive method is {naive}, and the best heuristic is {rule}."
+    return f"{objective}\n  The naive baseline is {naive}, and the best heuristic is {rule}."
 
 
 def _baseline_descriptions(problem: Problem) -> dict[str, str]:

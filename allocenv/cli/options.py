@@ -60,9 +60,9 @@ InstanceLimit = Annotated[
 Against = Annotated[
     str | None,
     typer.Option(
-        help="Comma-separated baselines from `allocenv list PROBLEM`, or `all`. Your agents meet "
-        "`naive,rule,pretrained` by default. A problem alone gets `main`, which adds the best search, on fewer "
-        "instances. A heuristic of your own is module:function."
+        help="Comma-separated baselines from `allocenv list PROBLEM`, or `all`. By default, your agents are compared "
+        "with `naive,rule,pretrained`, where `rule` is the best heuristic. Without an agent, the default is `main`, "
+        "which adds the best search and uses fewer instances. Give a heuristic of your own as module:function."
     ),
 ]
 Seconds = Annotated[
@@ -81,7 +81,7 @@ Sampled = Annotated[
 Samples = Annotated[int | None, typer.Option(min=1, help="As --sampled, with this many episodes and no time limit.")]
 BeamWidth = Annotated[int | None, typer.Option(min=1, help="As --beam, with this width and no time limit.")]
 Animate = Annotated[
-    bool, typer.Option("--animate", help="With --out: also animate your best agent's first episode (GIF).")
+    bool, typer.Option("--animate", help="With --out: also animate a typical episode of your best agent (GIF).")
 ]
 
 

@@ -29,14 +29,17 @@ def train_command(
         str | None,
         typer.Option(
             metavar="PATH",
-            help="Your own file or folder. The pretrained agent is fine-tuned on one part, and evaluated on the rest.",
+            help="Your own file or folder. The pretrained agent is fine-tuned on one part and tested on the rest.",
         ),
     ] = None,
     columns: Columns = None,
     file_format: Format = None,
     overrides: Overrides = None,
     steps: Annotated[
-        int | None, typer.Option(min=1, help="Length of the training; short for --set train.total_steps=N.")
+        int | None,
+        typer.Option(
+            min=1, help="Number of training steps, rounded up to a whole update; short for --set train.total_steps=N."
+        ),
     ] = None,
     seed: Annotated[int | None, typer.Option(help="Override the config's seed; with --seeds, the first one.")] = None,
     seeds: Annotated[

@@ -13,13 +13,13 @@ PUBLISHED = "published"
 
 DESCRIPTIONS = {
     YOURS: "your agent",
-    NAIVE: "what one would do without thinking about it",
+    NAIVE: "the simplest sensible baseline",
     RULE: "a policy without a network: a formula, or a trained linear policy",
     SEARCH: "tries many plans within the time limit",
     EXACT: "proves the optimum if it has the time",
     PLANNER: "all solvers together",
     ORACLE: "knows the future",
-    PRETRAINED: "an agent that comes with allocenv",
+    PRETRAINED: "an agent that ships with allocenv",
     LEARNED: "learns from the data as it goes",
     PUBLISHED: "as reported by its authors",
 }

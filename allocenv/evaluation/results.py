@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from allocenv.core import IntArray
+from allocenv.core.reporting.differences import in_percent
 from allocenv.core.reporting.statistics import Interval
 from allocenv.core.solving.replay import replay
 from allocenv.evaluation.analysis.result_data import ResultData
@@ -168,27 +169,37 @@ class ResultsByProblem:
         """
         import pandas
 
-        rows = [row for name, results in self.problems.items() for row in overview_rows(results, name)]
-        return pandas.DataFrame(map(_overview_record, rows)).set_index(["problem", "agent"])
+        records = []
+        for name, results in self.problems.items():
+            rows = overview_rows(results, name)
+            agents = [row.agent for row in rows] + ([rows[0].pretrained] if rows[0].pretrained else [])
+            records += [_overview_record(rows[0], agent) for agent in agents]
+        return pandas.DataFrame(records).set_index(["problem", "agent"])
 
 
 def _without_padding(text: str) -> str:
     return "\n".join(line.rstrip() for line in text.splitlines())
 
 
-def _overview_record(row: OverviewRow) -> dict[str, Any]:
-    percent = row.percent or Interval(math.nan, math.nan, math.nan)
+def _overview_record(row: OverviewRow, agent: MethodSummary) -> dict[str, Any]:
+    label = row.results.objective_label
+    percent = in_percent(agent.difference, row.reference.objective.mean, label) if agent.is_compared else None
+    percent = percent or Interval(math.nan, math.nan, math.nan)
+
+    def objective_of(method: MethodSummary) -> float:
+        return label.natural(method.objective.mean) if method.legal else math.nan
+
     return {
         "problem": row.problem,
-        "agent": row.agent.method,
-        "measure": str(row.results.objective_label),
+        "agent": agent.method,
+        "measure": str(label),
         "instances": len(row.results.labels),
         "reference": row.reference.method,
-        "reference_objective": row.objective_of(row.reference),
-        "objective": row.objective_of(row.agent),
-        "score": row.agent.score.mean if row.agent.score else math.nan,
+        "reference_objective": objective_of(row.reference),
+        "objective": objective_of(agent),
+        "score": agent.score.mean if agent.score else math.nan,
         "percent": percent.mean,
         "percent_low": percent.low,
         "percent_high": percent.high,
-        "verdict": row.agent.verdict,
+        "verdict": agent.verdict,
     }

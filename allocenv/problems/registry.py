@@ -201,6 +201,12 @@ def built_in_names() -> list[str]:
     return [problem + ending for problem in REGISTRY for ending in ("", *_forms(problem))]
 
 
+def usual_order(name: str) -> tuple[int, str]:
+    """Return the key that sorts problems as `allocenv list` does. Those that are not built in come last."""
+    names = built_in_names()
+    return names.index(name) if name in names else len(names), name
+
+
 def register(spec: ProblemSpec[Any]) -> None:
     """Attach solvers or instance sets to a user-defined problem. Call this in the module that defines the class.
 

@@ -25,6 +25,17 @@ def checksum(content: str | bytes | Path) -> str:
     return digest.hexdigest()
 
 
+def has_only_grown(path: Path, earlier_checksum: str) -> bool:
+    """Return whether a file starts with the lines that it had when its `checksum` was taken."""
+    digest = blake2b(digest_size=DIGEST_BYTES)
+    with open(path, "rb") as file:
+        for line in file:
+            digest.update(line)
+            if digest.hexdigest() == earlier_checksum:
+                return True
+    return False
+
+
 def fingerprint(value: object) -> str:
     """Return the content hash of a value, as 16 hexadecimal digits.
 

@@ -21,6 +21,7 @@ from allocenv.checker.leakage import (
 )
 from allocenv.checker.views import check_views
 from allocenv.core.batch import Batch
+from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.evaluation.running import run
 from allocenv.evaluation.running.runner import evaluate_method
@@ -173,24 +174,30 @@ def test_the_sets_for_testing_and_for_tuning_are_disjoint(name, test_set, valida
     assert test_fingerprints.isdisjoint(map(fingerprint, instances_of(problem, validation_set)))
 
 
-STORAGE_RULES = ("lru_p05", "frequency", "cde", "heat")  # they have no role in the planner
+#: Evaluations trust our own baselines, so this is the only check of them. These play too slowly for `.ci/run`.
+SLOW_BASELINES = ("round_genetic", "sibyl", "harmonia")
+SETTINGS_WITH_A_HIDDEN_FUTURE = [
+    ("storage", {}),
+    ("storage/migration", {}),
+    ("task", {}),
+    ("task", {"action": "entity", "n_entities": 20, "n_tasks": 10}),
+    ("budget", {}),
+    ("voting", {}),
+]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
-    ("name", "params"),
-    [("storage", {}), ("task", {}), ("task", {"action": "entity"}), ("budget", {}), ("voting", {})],
+    "are_slow", [pytest.param(False, marks=pytest.mark.slow), pytest.param(True, marks=pytest.mark.long)]
 )
-def test_the_built_in_rules_do_not_read_the_future(name, params):
+@pytest.mark.parametrize(("name", "params"), SETTINGS_WITH_A_HIDDEN_FUTURE)
+def test_no_built_in_baseline_reads_the_future(name, params, are_slow):
     problem = make_problem(name, **params)
     instances = instances_of(problem, "test", limit=1)
-    rules = {
-        rule_name: spec.solver
-        for rule_name, spec in solvers_of(problem).items()
-        if spec.role == "quick" or rule_name in STORAGE_RULES
-    }
 
-    assert leakage_warnings(problem.for_instances(instances), instances, rules, seconds=0.2) == {}
+    for baseline, spec in solvers_of(problem).items():
+        if (baseline in SLOW_BASELINES) == are_slow:
+            its_problem = with_interface(problem.for_instances(instances), spec.interface)
+            assert leakage_warnings(its_problem, instances, {baseline: spec.solver}, seconds=0.2) == {}
 
 
 HIDDEN_FUTURES = ("storage", "task", "budget", "voting")
@@ -218,7 +225,7 @@ def replayed(monkeypatch):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", AGENTS)
 def test_no_built_in_agent_reads_the_future(name, replayed, monkeypatch):
-    monkeypatch.setattr(run, "_our_own_agents", lambda *arguments: set())
+    monkeypatch.setattr(run, "_our_own_methods", lambda *arguments: set())
     problem = OWN_PROBLEMS.get(name, "budget")
     agents = {"mine": new_agent(f"{problem}/{name}", **SMALL_PARAMS[problem])}
 
@@ -229,7 +236,7 @@ def test_no_built_in_agent_reads_the_future(name, replayed, monkeypatch):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name, card in model_cards().items() if card["problem"] in HIDDEN_FUTURES])
 def test_no_pretrained_agent_reads_the_future(name, replayed, monkeypatch):
-    monkeypatch.setattr(run, "_our_own_agents", lambda *arguments: set())
+    monkeypatch.setattr(run, "_our_own_methods", lambda *arguments: set())
     card = model_cards()[name]
     method = name.removeprefix(f"{card['problem']}_")
     params = {"mode": "migration"} if method == "migration" else {}
@@ -256,7 +263,7 @@ def test_an_evaluation_replays_only_the_agents_with_code_of_the_users(replayed):
 
     allocenv.evaluate("budget", agents, against="rule,pretrained", limit=1, params=SMALL_PARAMS["budget"])
 
-    assert set(replayed) == {"own_class", "own_network", "value_per_token"}
+    assert set(replayed) == {"own_class", "own_network"}
 
 
 def let_rewards_see_whole_traces(monkeypatch):
@@ -308,6 +315,7 @@ def test_an_honest_rule_passes_on_instances_of_different_sizes():
         *((name, {}) for name in ("storage", "task", "budget", "voting")),
         ("storage", {"mode": "migration"}),
         *(("task", params) for params in ({"action": "entity"}, {"preset": "electric"}, {"arrivals": 0.5})),
+        ("task/members", {"arrivals": 0.5}),
     ],
 )
 def test_no_built_in_observation_shows_the_future(name, params):

@@ -106,7 +106,7 @@ def test_an_evaluation_on_a_generated_log_compares_the_papers_with_groups_of_8(c
 
     assert (status, err) == (0, "")
     assert "effective" in out
-    assert "these pools repeat" in out
+    assert "these instances reuse" in out
 
     rows = read_results(tmp_path / "results").rows
     assert np.mean([row.metrics["relative_value"] for row in rows if row.method == "equal_8"]) == pytest.approx(1)

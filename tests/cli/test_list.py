@@ -37,7 +37,7 @@ def test_each_baseline_has_a_line_that_begins_with_its_name(name, succeeds):
 def test_a_form_has_its_best_rule_and_in_the_details_its_features(succeeds):
     feature = make_problem("storage", mode="migration").feature_names.slots[0]
 
-    assert "The naive method is no_prefetch, and the best heuristic is one of linear, heat." in succeeds(
+    assert "The naive baseline is no_prefetch, and the best heuristic is one of linear, heat." in succeeds(
         "list", "storage"
     )
     assert feature in succeeds("list", "storage", "--details")

@@ -60,9 +60,9 @@ def run_evaluation(cli, trace, *arguments):
 @pytest.mark.slow
 def test_an_evaluation_names_its_rules_and_writes_what_it_shows(cli, trace, tmp_path):
     out = run_evaluation(cli, trace, "--seeds", 2)
-    assert "H 10 %, M, moves charged, closed loop" in out
+    assert "holds 10% of the data, in front of a SATA SSD (M); moves charged, closed loop" in out
     assert "a request that causes moves waits for them" in out
-    assert "A policy's own time to decide is not charged." in out
+    assert "leaves out a policy's own time to decide." in out
     assert "Measured: the last 200 of 400 requests of t." in (tmp_path / "figures" / "table.md").read_text("utf-8")
     assert "too few for reliable results" in out
 
@@ -101,7 +101,7 @@ def test_a_trace_that_overloads_the_devices_says_so(cli, trace):
 )
 def test_the_agent_for_migration_comes_with_a_caution_on_a_hard_disk(cli, trace, mode, devices, method, is_cautioned):
     out = run_evaluation(cli, trace, "--set", f"mode={mode}", "--set", f"devices={devices}", "--against", method)
-    assert ("does not fit a hard disk" in out) == is_cautioned
+    assert ("with SSDs only, not with a hard disk" in out) == is_cautioned
 
 
 def test_a_folder_without_traces_is_refused(fails, tmp_path):
@@ -132,7 +132,7 @@ def test_the_plan_has_a_setting_and_commands_for_each_stack(cli, tmp_path):
 
 @pytest.mark.slow
 def test_a_capacity_may_be_a_size(cli, trace, tmp_path):
-    assert "H 100 GB, M" in run_evaluation(cli, trace, "--set", "shares=100GB")
+    assert "(H) holds 100 GB" in run_evaluation(cli, trace, "--set", "shares=100GB")
     assert read_results(tmp_path / "figures").rows[1].metrics["on_fastest"] == 1  # lru has room for all ten pages
 
     status, out, _ = cli("plan", "storage", "--input", trace, "--stack", "lvm", "--fast", "8KiB", "--out", "advice")
@@ -247,7 +247,7 @@ def test_a_fitted_device_can_be_evaluated_on(cli, trace, tmp_path):
     assert "Largest error: mean" in out
 
     out = run_evaluation(cli, trace, "--set", "devices=H,flash.json")
-    assert "H 10 %, flash" in " ".join(out.split())
+    assert "(H) holds 10% of the data, in front of the device flash" in " ".join(out.split())
 
 
 def test_a_synthetic_trace_is_converted_and_described(cli, tmp_path):

@@ -1,8 +1,5 @@
 """A limit above the size of a set, and the advice under an undecided verdict."""
 
-import re
-import shlex
-
 import pytest
 
 import allocenv
@@ -62,19 +59,19 @@ def test_a_file_has_no_more_instances(succeeds):
     out = succeeds("evaluate", "vm", "--instances", "one.json", "--against", "greedy,look_ahead", "--limit", 30)
 
     assert "The limit is 30 instances, but this set has only 1." in out
-    assert "and so no verdict" in out
+    assert "so there is no verdict" in out
     assert "--limit" not in out
 
 
-@pytest.mark.parametrize("limit", [["--limit", "1"], ["--limit=1"]])
-def test_an_undecided_verdict_prints_a_command_with_more_instances(succeeds, limit):
-    _, *arguments = shlex.split(re.search("may show a difference: (.*)", succeeds(*EVALUATE, *limit))[1])
+def test_an_undecided_verdict_does_not_suggest_more_instances(succeeds):
+    """To add instances until a difference is significant would produce false wins."""
+    out = succeeds(*EVALUATE, "--against", "linear,look_ahead", "--limit", "2")
 
-    assert arguments == [*EVALUATE, "--limit", "5"]
-    assert "5 instances" in succeeds(*arguments)
+    assert "undecided" in out
+    assert "--limit" not in out
 
 
-@pytest.mark.parametrize(("spread", "n_sentences"), [(0.01, 0), (0.5, 2)])
+@pytest.mark.parametrize(("spread", "n_sentences"), [(0.01, 0), (0.5, 1)])
 def test_seeds_that_vary_too_much_get_their_own_advice(spread, n_sentences):
     costs = {("rule", 0): 2.0, ("mine", 0): 1.0, ("mine", 1): 1.0 + spread}
     rows = [
@@ -83,10 +80,9 @@ def test_seeds_that_vary_too_much_get_their_own_advice(spread, n_sentences):
         for index in range(8)
     ]
 
-    advice = advice_on_undecided(Results("vm", "test", "cost", rows, {}, details={"has_more_instances": True}), "rule")
+    advice = advice_on_undecided(Results("vm", "test", "cost", rows, {}), "rule")
 
     expected = [
-        "More instances may show a difference: evaluate with --limit 40, or limit=40 in Python.",
         "For mine, the training seeds vary too much: train with --seeds 4.",
     ]
     assert advice == expected[:n_sentences]

@@ -108,4 +108,4 @@ def test_the_answer_has_a_caution_only_if_the_setting_has_no_heuristic(rules):
 
     answer = printed_text(lambda console: print_answer(console, results, "one file", {}))
 
-    assert ("no reference heuristic" in answer) == (not rules)
+    assert ("no heuristic to compare with" in answer) == (not rules)

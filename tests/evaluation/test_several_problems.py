@@ -62,12 +62,12 @@ def titles(monkeypatch):
 
 def test_runs_are_grouped_by_their_setting_under_the_names_that_train_gives(trained, runs):
     results = allocenv.evaluate(runs, **QUICK)
-    budget, _, migration, vm = results.problems.values()
+    vm, _, migration, budget = results.problems.values()
 
-    assert list(results.problems) == [name.removesuffix(",validation=2") for name in trained.problems]
+    assert set(results.problems) == {name.removesuffix(",validation=2") for name in trained.problems}
     assert budget.n_runs("maskable_ppo") == 2
     assert migration.problem == "storage/migration"
-    assert set(vm.methods) == {"maskable_ppo-seed0", "ppo-seed0", "greedy", "look_ahead"}
+    assert set(vm.methods) == {"maskable_ppo-seed0", "ppo-seed0", "greedy", "look_ahead", "linear"}
     assert len(results.to_pandas()) == 5
 
 
@@ -80,7 +80,7 @@ def test_the_result_of_train_stands_for_all_its_runs(trained):
 def test_a_list_with_one_setting_gives_its_results_and_has_each_run_once(runs):
     results = allocenv.evaluate([runs / "vm", runs / "vm" / "ppo", "vm"], **QUICK, **SMALL_PARAMS["vm"])
 
-    assert sorted(results.methods) == ["greedy", "look_ahead", "maskable_ppo-seed0", "ppo-seed0"]
+    assert sorted(results.methods) == ["greedy", "linear", "look_ahead", "maskable_ppo-seed0", "ppo-seed0"]
 
 
 def test_a_setting_has_the_same_results_alone_and_beside_others(runs):
@@ -96,13 +96,13 @@ def test_a_setting_has_the_same_results_alone_and_beside_others(runs):
 def test_the_command_prints_one_table_and_its_report_opens_with_that(runs, succeeds):
     out = succeeds("evaluate", runs, *QUICK_OPTIONS, "--out", "out")
 
-    assert out.count("verdict") == out.count("95 %") == 1
-    assert len(re.findall(r"^(?:budget|storage|vm)\S* .*ppo.* 2$", out, re.M)) == 5
+    assert out.count("vs. heuristic") == out.count("95%") == 1
+    assert len(re.findall(r"^(?:budget|storage|vm)\S* .*ppo.*%", out, re.M)) == 5
     assert "value_per_token" in out
     assert "look_ahead" in out
 
     _, *arguments = shlex.split(out.rpartition("charts: ")[2])
-    table = re.search(r"^problem .*instances are synthetic data", out, re.M | re.S)[0]
+    table = re.search(r"^problem .*Test instances per problem: 2", out, re.M | re.S)[0]
     assert table in succeeds(*arguments)
 
     unfolded = re.sub(r"<details.*?</details>", "", Path("out/report.html").read_text("utf-8"), flags=re.S)

@@ -103,7 +103,7 @@ def test_each_training_ends_with_its_score_and_the_seeds_share_a_line(cli):
     scores = [read_scalars(run, BEST_SCORE_TAG)[-1].value for run in sorted(Path("runs").glob("*/cma_es/*"))]
     before_second_run = err.partition("cma_es-seed1")[0]
     assert f"→ {scores[0]:.2f}  done" in before_second_run
-    assert f"→ {np.mean(scores):.2f}  the mean of 2 seeds, from {min(scores):.2f} to {max(scores):.2f}" in err
+    assert f"→ {np.mean(scores):.2f}  mean of 2 seeds, ranging from {min(scores):.2f} to {max(scores):.2f}" in err
 
 
 def test_a_built_in_problem_gets_its_verdict_only_from_evaluate(cli):
@@ -112,9 +112,9 @@ def test_a_built_in_problem_gets_its_verdict_only_from_evaluate(cli):
     _, _, err = cli("train", "vm/cma_es", *options)
     results = allocenv.evaluate("runs")
 
-    assert "Validation on synthetic data" in err
-    assert not re.search("(?<!is )better than|worse|undecided", err.partition("Validation on")[2])
-    assert sorted(results.kinds.values()) == ["naive", "pretrained", "rule", "yours"]
+    assert "Validation results before and after training (synthetic data)" in err
+    assert not re.search("(?<!is )better than|worse|undecided", err.partition("Validation results")[2])
+    assert sorted(results.kinds.values()) == ["naive", "pretrained", "rule", "rule", "yours"]
     assert results.kinds["pretrained"] == "pretrained"
     assert len(results.labels) == 100
 
@@ -173,7 +173,7 @@ def test_an_evaluation_names_a_rare_disaster():
         )
     )
 
-    assert "Caution: on its worst instance, 2 jobs, risky has 200.0, and fastest 2.000." in table
+    assert "Caution: on its worst instance, 2 jobs, risky reaches 200.0, against 2.000 for fastest." in table
     assert "For a score, add random to --against." in table
 
 
@@ -183,6 +183,6 @@ def test_a_rule_near_the_optimum_is_named_at_the_start_and_no_more_steps_are_adv
     _, _, err = cli("train", "allocenv.examples.tardiness:Tardiness/two_stage", *options)
 
     assert err.index("is proven to be") < err.index("agent at step 0")
-    assert "within 1 % of the proven optimum" in err
-    assert "More --steps" not in err
+    assert "within 1% of the proven optimum" in err
+    assert "more --steps" not in err
     assert "other learner" not in err

@@ -1,6 +1,6 @@
 """Mode `placement` the slow and obvious way: its legal devices, its features and its gains; SSDs, and no guard.
 
-Written from the docstrings of `modes/placement.py`, `modes/placement_features.py` and `simulator/placement_gain.py` in
+Written from the docstrings of `modes/placement.py`, `observation/placement.py` and `reward/placement_gain.py` in
 `problems/storage`. Times are in microseconds.
 """
 
@@ -213,8 +213,8 @@ class SlowGains:
                 if storage.device_of(page) > left_on.get(page, rule.slowest):
                     victims[left_on[page]].append((page, storage.last_access[page], rule.moved_before[page]))
 
-        def make_room_for_request(target, n_pages, now):
-            time_us = type(storage).make_room(storage, target, n_pages, now)
+        def make_room_for_request(target, n_pages, now, lined_up=None):
+            time_us = type(storage).make_room(storage, target, n_pages, now, lined_up)
             eviction_us[target] += time_us
             return time_us
 

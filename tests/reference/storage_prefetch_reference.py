@@ -1,7 +1,7 @@
 """Mode `migration` the slow and obvious way: its candidates, features and reward, and the rule's choice.
 
-Written from the docstrings of `simulator/prefetch.py`, `simulator/prefetch_gain.py`, `simulator/urgency.py`,
-`modes/migration_features.py`, `modes/track_record.py` and `solvers/heat.py` in `problems/storage`.
+Written from the docstrings of `simulator/prefetch.py`, `reward/prefetch_gain.py`, `reward/urgency.py`,
+`observation/migration.py`, `observation/track_record.py` and `solvers/heat.py` in `problems/storage`.
 Times are in microseconds.
 """
 

@@ -18,7 +18,7 @@ from tests.support.graph_knapsack import GraphKnap
 from tests.support.training import SMALL_PARAMS
 
 SEEDS = [0, 1, 2]
-WITH_GRAPHS = [name for name, problem in allocenv.PROBLEMS.items() if "write_graph" in vars(problem)]
+WITH_GRAPHS = [name for name, problem in allocenv.PROBLEMS.items() if problem().graph_schema is not None]
 
 
 def legal_actions(envs, obs):

@@ -38,7 +38,7 @@ class WorstInstance(NamedTuple):
     def describe(self, method: str, baseline: str, objective: ObjectiveLabel) -> str:
         """Return the caution about this instance."""
         own, other = (format_objective(cost, objective) for cost in (self.cost, self.baseline_cost))
-        return f"Caution: on its worst instance, {self.label}, {method} has {own}, and {baseline} {other}."
+        return f"Caution: on its worst instance, {self.label}, {method} reaches {own}, against {other} for {baseline}."
 
 
 def in_percent(difference: Interval, baseline_cost: float, objective: ObjectiveLabel) -> Interval | None:

@@ -53,6 +53,7 @@ class Report(NamedTuple):
         curves: (state, row) -> series of numbers that describe a finished episode, for `draw`.
         table: (problem, instances by label, rows) -> the problem's own columns.
         draw: (problem, rows) -> further pictures by file name.
+        metric_labels: what the HTML report calls each metric, with its unit. By default it shows the metric's name.
         outside_training: (problem, an agent's parameters in training) -> a difference between the two that may
             impair the agent, in words that follow "was trained"; empty if there is none.
         best_known: the best known objective by the name of an instance, with its natural sign. Tables then show gaps.
@@ -67,4 +68,5 @@ class Report(NamedTuple):
     table: Callable[[Any, Mapping[str, Instance], Sequence[Row]], OwnTable] | None = None
     draw: Callable[[Any, Sequence[Row]], Mapping[str, Picture]] | None = None
     best_known: Mapping[str, float] = {}
+    metric_labels: Mapping[str, str] = {}
     outside_training: Callable[[Any, Mapping[str, Any]], str] = lambda problem, training_params: ""

@@ -8,7 +8,7 @@ from allocenv.core import Array
 from allocenv.core.reporting.decimals import decimals_for, format_number
 from allocenv.core.reporting.score import verdict
 from allocenv.core.reporting.statistics import difference_interval
-from allocenv.evaluation.analysis.result_data import ResultData
+from allocenv.evaluation.analysis.result_data import METRIC_LABELS, ResultData
 from allocenv.evaluation.analysis.summary import independent_values, is_valid, values_by_instance
 
 MAX_METRICS = 6
@@ -50,8 +50,15 @@ def compare_behaviour(results: ResultData, method: str, reference: str) -> Behav
             shown_differences.append(own - other)
             means[name] = np.array([own.mean(), other.mean()])
 
+    labels = results.details.get(METRIC_LABELS, {})
     largest = sorted(means, key=lambda name: -np.ptp(means[name]) / np.abs(means[name]).max())[:MAX_METRICS]
-    return Behaviour(method, reference, [_texts(name, means[name]) for name in largest]) if largest else None
+    return (
+        Behaviour(
+            method, reference, [_texts(labels.get(name, name.replace("_", " ")), means[name]) for name in largest]
+        )
+        if largest
+        else None
+    )
 
 
 def _are_proportional(first: Array, second: Array) -> bool:
@@ -72,4 +79,4 @@ def _metric_by_instance(results: ResultData, method: str, name: str) -> Array:
 
 def _texts(name: str, means: Array) -> tuple[str, str, str]:
     own, other = (format_number(mean, decimals_for(means), ",") for mean in means)
-    return name.replace("_", " "), own, other
+    return name, own, other

@@ -8,10 +8,12 @@ import numpy as np
 from typing_extensions import Self
 
 from allocenv.agents.files.runs import CheckpointInfo
+from allocenv.core.instances.instance_sets import TEST
 from allocenv.core.reporting.rows import Column, Row, methods_of
 from allocenv.core.reporting.score import ObjectiveLabel
 
 SHOWS_EXCESS = "shows_excess"  # the entry of `details` by which a user's `lower_bound` gets a column
+METRIC_LABELS = "metric_labels"  # in `details`: see `Report.metric_labels`
 BACKGROUND = "background"  # the entry of `details` with the notes that files have, and that a terminal leaves out
 
 
@@ -70,8 +72,12 @@ class ResultData:
 
     @property
     def subject(self) -> str:
-        """The instance set and, if it was drawn from a source such as the user's file, that source."""
-        return f"{self.instances} (source: {self.params['source']})" if "source" in self.params else self.instances
+        """The instance set or, if the test instances were drawn from a source such as the user's file, that source."""
+        if "source" not in self.params:
+            return self.instances
+        return (
+            self.params["source"] if self.instances.startswith(TEST) else f"{self.instances} of {self.params['source']}"
+        )
 
     @property
     def command(self) -> str:

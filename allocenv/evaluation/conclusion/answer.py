@@ -15,7 +15,7 @@ from allocenv.evaluation.tables.text import cautions, describe_warnings, wrap_se
 from allocenv.utils.display.console import print_lines, summary_table
 
 NO_HEURISTIC = (
-    "Caution: these settings have no reference heuristic, so a better method may be missing from the table. "
+    "Caution: this problem has no heuristic to compare with, so a better method may be missing from the table. "
     "To compare all methods, evaluate the run with --against all."
 )
 

@@ -13,7 +13,7 @@ from allocenv.agents.config.several import SECOND_LEARNER
 from allocenv.agents.engines.rivals import TrainedRun, best_of, run_labels
 from allocenv.agents.files.runs import without_seed
 from allocenv.agents.training.summary import ValidationSummary, objective_text, score_text
-from allocenv.evaluation.analysis.recommendation import INITIAL
+from allocenv.evaluation.analysis.recommendation import INITIAL, TIE_SHARE
 from allocenv.evaluation.analysis.summary import MethodSummary, summarize
 from allocenv.evaluation.conclusion.answer import print_answer
 from allocenv.evaluation.results import Results
@@ -33,7 +33,7 @@ def print_validation(console: Console, runs: Sequence[TrainedRun]) -> None:
     width = max(map(len, labels))
     origins = " and ".join(sorted({run.validation.origin for run in runs}))
 
-    print_lines(console, [f"Validation on {origins}, before and after the training:"])
+    print_lines(console, [f"Validation results before and after training ({origins}):"])
     for label, seeds in zip(labels, seeds_by_recipe.values(), strict=True):
         print_lines(console, [f"{label:<{width}}  {_validation_text(seeds)}"])
 
@@ -44,8 +44,7 @@ def print_verdict(console: Console, rivals: Sequence[TrainedRun], results: Resul
     print_lines(console, best.description.splitlines())
 
     if len(rivals) > 1:
-        basis = f"{best.n_ranked_on:,} validation instances" if best.n_ranked_on > 1 else "the validation instance"
-        print_lines(console, [f"The best run on {best.config.problem} is {command_line(best.folder)}, on {basis}."])
+        print_lines(console, [_describe_ranking(rivals)])
     if results is None:
         return
 
@@ -55,6 +54,18 @@ def print_verdict(console: Console, rivals: Sequence[TrainedRun], results: Resul
     else:
         print_table(results, console=console, names=names)
     print_lines(console, _ways_to_improve(rivals, summary_of(best, results)))
+
+
+def _describe_ranking(rivals: Sequence[TrainedRun]) -> str:
+    """Return a sentence that names the best of several runs, unless all of them are within the margin of a tie."""
+    best = best_of(rivals)
+    basis = f"{best.n_ranked_on:,} validation instances" if best.n_ranked_on > 1 else "the validation instance"
+
+    ranks = [run.rank for run in rivals if run.rank is not None]
+    costs = [rank.cost for rank in ranks]
+    if ranks and all(rank.is_valid for rank in ranks) and max(costs) - min(costs) <= TIE_SHARE * abs(min(costs)):
+        return f"The runs on {best.config.problem} are within {TIE_SHARE:.0%} of each other on {basis}."
+    return f"The best run on {best.config.problem} is {command_line(best.folder)}, judged on {basis}."
 
 
 def summary_of(run: TrainedRun, results: Results) -> MethodSummary:
@@ -79,13 +90,16 @@ def _validation_text(seeds: Sequence[TrainedRun]) -> str:
         return _mean_and_range(summaries)
 
     (summary,) = summaries
-    text = str(summary)
-    if summary.score is not None:
-        text += f"  objective {objective_text(summary.objective)}"
-    text += f" {seeds[0].objective.arrow}"
+    label = seeds[0].objective
+    remark = label.direction
     if summary.heuristic is not None:
-        text += f", and {summary.heuristic} has {objective_text(summary.heuristic_objective)}"
-    return text
+        remark = f"{summary.heuristic}: {objective_text(summary.heuristic_objective)}; {remark}"
+
+    if summary.score is None and summary.first_score is None:
+        return (
+            f"{label.name} {objective_text(summary.first_objective)} → {objective_text(summary.objective)} ({remark})"
+        )
+    return f"{summary}  {label.name} {objective_text(summary.objective)} ({remark})"
 
 
 def _mean_and_range(summaries: Sequence[ValidationSummary]) -> str:
@@ -99,13 +113,13 @@ def _mean_and_range(summaries: Sequence[ValidationSummary]) -> str:
         first_score=mean_of("first_score"),
         score=mean_of("score"),
     )
-    text = f"{mean}  the mean of {len(summaries)} seeds"
+    text = f"{mean}  mean of {len(summaries)} seeds"
     if mean.objective is None:
         return text
 
     name, as_text = ("objective", objective_text) if mean.score is None else ("score", score_text)
     values = [getattr(summary, name) for summary in summaries]
-    return f"{text}, from {as_text(min(values))} to {as_text(max(values))}"
+    return f"{text}, ranging from {as_text(min(values))} to {as_text(max(values))}"
 
 
 def _ways_to_improve(rivals: Sequence[TrainedRun], summary: MethodSummary) -> Iterator[str]:
@@ -113,9 +127,9 @@ def _ways_to_improve(rivals: Sequence[TrainedRun], summary: MethodSummary) -> It
     if summary.verdict == "better" or built_in(PROBLEMS[best.config.problem]):
         return
     if best.validation.is_heuristic_nearly_optimal:
-        yield f"There is little to gain, since {best.validation.heuristic} is within 1 % of the proven optimum."
+        yield f"There is little to gain, since {best.validation.heuristic} is within 1% of the proven optimum."
         return
 
-    yield "The agent has not clearly beaten the baselines. More --steps may change that."
+    yield "The agent has not clearly beaten the baselines. Training for more --steps may help."
     if all(run.config.base_agent == DEFAULT_AGENT for run in rivals):
-        yield f"The other learner may do so too: {train_command(best.config, best.folder, agent=SECOND_LEARNER)}"
+        yield f"You can also try the other learner: {train_command(best.config, best.folder, agent=SECOND_LEARNER)}"

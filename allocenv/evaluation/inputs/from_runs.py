@@ -17,8 +17,10 @@ from allocenv.evaluation.inputs.setting import Instances
 from allocenv.problems.registry import PROBLEMS, spec_of, split_form, with_users_paths
 from allocenv.problems.unused_params import is_ignored_by_source
 from allocenv.problems.variants import added_params, changed_defaults
+from allocenv.utils.display.log import warn_once
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import UserError
+from allocenv.utils.hashing import has_only_grown
 
 
 def names_runs(name: str) -> bool:
@@ -119,9 +121,19 @@ def _validate_test_files(record: TrainingRecord) -> None:
     _validate_input_exists(record)
 
     stored, present = record.data.test_files, file_checksums(record.problem_class, record.data.test)
-    if present and present != stored:
-        name = min(name for name in stored.keys() | present.keys() if stored.get(name) != present.get(name))
-        raise UserError(
-            f"{name} is not the test file of {record.name}: it has changed, or the run was trained from another "
-            "folder. To evaluate the run on it anyway, name it with --instances."
-        )
+    if not present:
+        return
+
+    is_split_in_halves = record.data.test == record.data.validation
+    for name in sorted(stored.keys() | present.keys()):
+        if stored.get(name) == present.get(name):
+            continue
+
+        # A trace or a log may well have grown. The evaluation still checks that its test half was not trained on.
+        if is_split_in_halves and name in stored and name in present and has_only_grown(Path(name), stored[name]):
+            warn_once(f"Warning: {name} has grown since {record.name} was trained, so its test half has moved.")
+        else:
+            raise UserError(
+                f"{name} is not the test file of {record.name}: it has changed, or the run was trained from another "
+                "folder. To evaluate the run on it anyway, name it with --instances."
+            )

@@ -163,7 +163,8 @@ def choose_setting(
         notes.append(f"These instances are large, so only {n_that_fit} are drawn to save memory. --limit draws more.")
 
     origin = origin_of(problem, set_name)
-    with_rivals = set_name not in SAMPLED_SETS or not has_default_params(problem)
+    has_usual_params = has_default_params(problem) or (bool(set_params) and all_params == set_params)
+    with_rivals = set_name not in spec_of(problem).instance_sets or not has_usual_params
     may_extend = (
         limit is None and n_that_fit is None and set_name == TEST and isinstance(members, GeneratedSet) and has_more
     )

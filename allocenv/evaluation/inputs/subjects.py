@@ -14,7 +14,7 @@ from allocenv.agents.training.shared_folder import changed_settings
 from allocenv.core import Problem
 from allocenv.evaluation.inputs.from_runs import find_sources, names_runs, params_on
 from allocenv.evaluation.inputs.setting import Instances
-from allocenv.problems.registry import PROBLEMS, form_name, resolve_form, with_users_paths
+from allocenv.problems.registry import PROBLEMS, form_name, resolve_form, usual_order, with_users_paths
 from allocenv.problems.variants import changed_defaults, control_name
 from allocenv.utils.errors import UserError, is_bug
 
@@ -115,7 +115,7 @@ def _single_subjects(
             new_sources = [source for path, source in sources.items() if path not in seen_paths]
             runs = list(_readable_runs(new_sources, params, instances, errors))
             seen_paths.update(sources)
-            yield from sorted(runs, key=lambda run: run.problem_name)
+            yield from sorted(runs, key=lambda run: usual_order(run.problem_name))
 
 
 def _readable_runs(

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure, FigureBase
 
 COLOURS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#8c8c8c", "#7a5fb5")
+HEURISTIC_STYLE = 2  # the index of green
 MARKERS = ("o", "s", "^", "D", "v", "P", "X", "*")
 BASELINE_DASHES = (":", "--", "-.", (0, (1, 4)), (0, (9, 3)), (0, (6, 2, 1, 2, 1, 2)))
 TEXT_COLOUR = "#010203"  # a placeholder that `_to_svg` replaces with the page's text colour
@@ -91,14 +92,21 @@ class CurveGroup:
         return f"{baseline} ({role})" if role else baseline
 
 
-def assign_styles(groups: Sequence[CurveGroup], rankings: Sequence[Sequence[MethodSummary]] = ()) -> Styles:
-    """Give each method one colour and marker for a whole report. Those in one legend differ, as far as possible."""
+def assign_styles(
+    groups: Sequence[CurveGroup], rankings: Sequence[Sequence[MethodSummary]] = (), heuristics: Collection[str] = ()
+) -> Styles:
+    """Give each method one colour and marker for a whole report. Those in one legend differ, as far as possible.
+
+    The best heuristics of all problems share a colour. They are those of the groups, and the named `heuristics`.
+    """
     legends = [[*(curve.method for curve in group.curves), *group.baselines] for group in groups]
     legends += map(methods_to_plot, rankings)
     ranked_methods = [summary.method for summaries in rankings for summary in summaries]
 
-    indices: dict[str, int] = {}
+    indices = dict.fromkeys([*heuristics, *(group.rule for group in groups if group.rule)], HEURISTIC_STYLE)
     for method in dict.fromkeys(itertools.chain(*legends, ranked_methods)):
+        if method in indices:
+            continue
         n_clashes = Counter(indices.get(other) for legend in legends if method in legend for other in legend)
         n_uses = Counter(indices.values())
         indices[method] = min(range(len(COLOURS)), key=lambda index: (n_clashes[index], n_uses[index]))
@@ -128,7 +136,7 @@ def plot_scores(title: str, scores: Mapping[str, Interval], styles: Styles) -> s
             axes.plot(score.mean, position, clip_on=False, **styles[method])
 
         axes.axvline(1.0, color=TEXT_COLOUR, linestyle="--", linewidth=1)
-        axes.set_xlabel("score: 0 is the naive method, and 1 the best heuristic")
+        axes.set_xlabel("score: 0 = naive baseline, 1 = best heuristic")
         axes.set_yticks(range(len(scores)), [chart_text(method) for method in scores])
         axes.set_ylim(len(scores) - 0.5, -0.5)
         return _to_svg(figure)

@@ -25,6 +25,7 @@ from allocenv.evaluation.report.merging import merge_comparable
 from allocenv.evaluation.tables.latex import latex_table
 from allocenv.evaluation.tables.overview import print_evaluations
 from allocenv.evaluation.tables.text import markdown_table, print_table
+from allocenv.problems.registry import usual_order
 from allocenv.utils.display.console import print_lines, report_console, summary_table
 from allocenv.utils.display.escaping import markdown_text
 from allocenv.utils.display.spelling import shortest_names
@@ -86,9 +87,7 @@ def compare_folders(
     if curves:
         console.print(_training_table(curves))
     if curves and not evaluations:
-        print_lines(
-            console, ["Validation has chosen these checkpoints. `allocenv evaluate` tests them on other instances."]
-        )
+        print_lines(console, ["These are validation results. For results on the test set, run `allocenv evaluate`."])
 
     if len(evaluations) == 1:
         print_table(evaluations[0].results, reference, console)
@@ -137,6 +136,8 @@ def _read_folders(folders: Sequence[Path]) -> _FolderContents:
             if is_bug(error):
                 raise
             contents.errors.append(str(error))
+
+    contents.evaluations.sort(key=lambda evaluation: usual_order(evaluation.results.problem))
     return contents
 
 
@@ -205,19 +206,20 @@ def _training_table(groups: Sequence[CurveGroup]) -> Table:
         _training_row(name, group, curve) for name, group in zip(names, groups, strict=True) for curve in group.curves
     ]
 
-    headers = ("run", "score", "objective", "best heuristic", "minutes")
+    headers = ("run", "objective", "result", "best heuristic", "score", "minutes")
     origins = " and ".join(sorted({group.origin for group in groups}))
-    return summary_table(f"Training runs, validated on {origins} (↓: lower is better)", headers, rows)
+    return summary_table(f"Validation results of the runs ({origins})", headers, rows)
 
 
 def _training_row(problem: str, group: CurveGroup, curve: LearningCurve) -> list[str]:
     label = group.objective
     decimals = _decimals_of(group)
     return [
-        f"{problem} {label.arrow} {curve.title}",
-        _format_score(curve.chosen.mean(), group.scale),
+        f"{problem} {curve.title}",
+        f"{label.name} {label.arrow}",
         _format_mean(curve.chosen, label, decimals),
         format_number(label.natural(group.baselines[group.rule]), decimals) if group.rule else "none",
+        _format_score(curve.chosen.mean(), group.scale),
         f"{curve.minutes[-1]:.1f}",
     ]
 

@@ -17,7 +17,7 @@ from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.advice import advice_on_undecided
 from allocenv.evaluation.analysis.behaviour import Behaviour, compare_behaviour
 from allocenv.evaluation.analysis.recommendation import describe_recommendation
-from allocenv.evaluation.analysis.summary import MethodSummary, choose_reference, featured_methods, summarize
+from allocenv.evaluation.analysis.summary import MethodSummary, best_rule, choose_reference, featured_methods, summarize
 from allocenv.evaluation.files.result_files import PICTURE, REFERENCE_PICTURE
 from allocenv.evaluation.report import charts
 from allocenv.evaluation.report.charts import CurveGroup, Styles
@@ -33,9 +33,8 @@ from allocenv.evaluation.tables.columns import (
 )
 from allocenv.evaluation.tables.overview import (
     OverviewRow,
-    overview_cells,
-    overview_headers,
-    overview_legend,
+    describe_result,
+    overview_of,
     overview_rows,
     problem_labels,
 )
@@ -86,7 +85,7 @@ class _Evaluation(NamedTuple):
 
     description: str
     recommendation: str
-    overview: list[list[str]]  # its rows in the table at the top of the page
+    result: str  # a sentence with the verdict
     warnings: list[str]
     episodes: list[_Picture]
     behaviour: Behaviour | None
@@ -136,7 +135,8 @@ def render_report(
     all_results = [evaluation.results for evaluation in evaluations]
     labels = problem_labels(all_results)
     overviews = [overview_rows(results, label, reference) for results, label in zip(all_results, labels, strict=True)]
-    styles = charts.assign_styles(curves, [summarize(results) for results in all_results])
+    heuristics = [rule for results in all_results if (rule := best_rule(results.final()))]
+    styles = charts.assign_styles(curves, [summarize(results) for results in all_results], heuristics)
 
     def section(title: str, evaluation: _Evaluation | None, groups: Sequence[CurveGroup]) -> _Section:
         by_decisions = _training_charts(groups, "decisions", styles)
@@ -153,8 +153,8 @@ def render_report(
 
     all_rows = [row for rows in overviews for row in rows]
     return environment.get_template(TEMPLATE).render(
-        overview_headers=overview_headers(all_rows) if all_rows else [],
-        overview_legend=" ".join(overview_legend(all_rows)),
+        overview=overview_of(all_rows) if all_rows else None,
+        section_indices={label: index for index, label in enumerate(labels)},
         sections=sections,
         searches=searches,
     )
@@ -185,7 +185,7 @@ def _evaluation(
     return _Evaluation(
         description=table_title(results),
         recommendation=describe_recommendation(results),
-        overview=[overview_cells(row) for row in overview],
+        result=describe_result(overview[0]),
         warnings=[*describe_warnings(results), *cautions(results, featured)],
         episodes=_read_pictures(evaluation, episode_names),
         behaviour=compare_behaviour(results, featured[0], reference),
@@ -233,7 +233,7 @@ def _score_charts(evaluation: SavedEvaluation, styles: Styles) -> list[_Chart]:
         return []
 
     scores[evaluation.results.naive] = Interval(0.0, 0.0, 0.0)  # by definition
-    caption = "Scores. The lines are 95 % intervals of the difference to the best heuristic."
+    caption = "Scores. The lines are 95% confidence intervals of the difference to the best heuristic."
     return [_Chart(charts.plot_scores(evaluation.title, scores, styles), caption)]
 
 
@@ -247,7 +247,7 @@ def _training_charts(
         if len(groups) == 1:  # the section has named the problem
             caption = "Learning curve on the validation instances. Up is better."
         if any(curve.n_seeds > 1 for curve in group.curves):
-            caption += " A band is the 95 % interval over the seeds."
+            caption += " Each band is the 95% confidence interval over seeds."
         training_charts.append(_Chart(charts.plot_learning_curves(group, unit, styles), caption))
     return training_charts
 

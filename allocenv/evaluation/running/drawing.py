@@ -42,17 +42,22 @@ def draw_pictures(runner: MethodRunner, animate: bool, results: Results) -> list
 
 
 def _draw_episodes(runner: MethodRunner, results: Results, animate: bool) -> list[PictureFile]:
-    """Draw the first valid episode of the best featured method that can be drawn, and then the reference's."""
-    first_rows: dict[str, Row] = {}
-    for row in results.rows:
-        if row.legal:
-            first_rows.setdefault(row.method, row)
-
-    methods = dict.fromkeys(summary.method for summary in (*featured_methods(results), *summarize(results)))
-    for row in (first_rows[method] for method in methods if method in first_rows):
-        if pictures := _draw_episode(runner, results, row, PICTURE, animate):
+    """Draw a typical episode of the best featured method that can be drawn, and the reference's on that instance."""
+    for method in dict.fromkeys(summary.method for summary in (*featured_methods(results), *summarize(results))):
+        row = _typical_row(results, method)
+        if row is not None and (pictures := _draw_episode(runner, results, row, PICTURE, animate)):
             return pictures + _draw_reference(runner, results, row)
     return []
+
+
+def _typical_row(results: Results, method: str) -> Row | None:
+    """Return the method's valid row with the median difference to the reference, so that it agrees with the verdict."""
+    reference = choose_reference(results)
+    reference_costs = {row.instance: row.objective for row in results.rows if row.method == reference and row.legal}
+
+    rows = [row for row in results.rows if row.method == method and row.legal]
+    rows.sort(key=lambda row: row.objective - reference_costs.get(row.instance, row.objective))
+    return rows[(len(rows) - 1) // 2] if rows else None
 
 
 def _draw_reference(runner: MethodRunner, results: Results, beside: Row) -> list[PictureFile]:

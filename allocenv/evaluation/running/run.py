@@ -35,7 +35,7 @@ from allocenv.core.reporting.rows import Row, methods_of
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.solving.episode_rule import EpisodeRule, EpisodeRulePolicy
 from allocenv.core.solving.rollout import reporting_steps
-from allocenv.evaluation.analysis.result_data import BACKGROUND, SHOWS_EXCESS
+from allocenv.evaluation.analysis.result_data import BACKGROUND, METRIC_LABELS, SHOWS_EXCESS
 from allocenv.evaluation.files.partial_rows import PartialRows
 from allocenv.evaluation.files.saving import save_results
 from allocenv.evaluation.inputs.setting import Setting, problem_for
@@ -213,7 +213,7 @@ def _with_report(results: Results, job: EvaluationJob, cautions: Sequence[str]) 
         search_rows = " and ".join(search_row("NAME", search) for search in job.searches)
         notes.insert(0, f"The search in {search_rows} helps an untrained agent too.")
 
-    details = {**results.details, "notes": notes, "has_more_instances": setting.has_more}
+    details = {**results.details, "notes": notes, METRIC_LABELS: dict(report.metric_labels)}
     if _has_own_bound(setting.problem):
         details[SHOWS_EXCESS] = True
     results = replace(results, bounds=_lower_bounds(setting, results.rows), best_known=best_known, details=details)
@@ -440,7 +440,7 @@ def _range_cautions(job: EvaluationJob, rows: Sequence[Row]) -> list[str]:
 
         ranges = ranges_in_plans(problem_for(agent, setting.problem), plans, agent.graph)
         if departures := describe_departures(ranges, record.data.history.feature_ranges):
-            cautions.append(f"{CAUTION} {name} is used outside its training: {departures}")
+            cautions.append(f"{CAUTION} these instances are unlike those that {name} was trained on. {departures}")
     return cautions
 
 
@@ -454,7 +454,9 @@ def _overlap_cautions(job: EvaluationJob) -> dict[str, str]:
     for name, runs in job.agents.items():
         records = {record.data.history: record for agent in runs if (record := agent.training_record)}.values()
         if records and is_validation_set:
-            cautions[name] = f"{CAUTION} validation has chosen the checkpoint of {name}, and so gives it no verdict."
+            cautions[name] = (
+                f"{CAUTION} the checkpoint of {name} was selected on these instances, so it gets no verdict."
+            )
         elif n_shared := max((each.count_validated_on(setting.problem, instances) for each in records), default=0):
             found = f"{n_shared} of these instances overlap with the validation data of {name}, so it gets no verdict"
             cautions[name] = f"{CAUTION} {found}. Name your test data with --instances."

@@ -1,6 +1,5 @@
 """One call of `evaluate`, which has a job for each setting. All of them are checked before the first one runs."""
 
-import sys
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -18,7 +17,6 @@ from allocenv.evaluation.running.run import CheckedJob, prepare_evaluation, run_
 from allocenv.evaluation.tables.overview import print_evaluations
 from allocenv.evaluation.tables.text import print_table, terminal_table
 from allocenv.problems.registry import split_form
-from allocenv.utils.code.provenance import is_command_line
 from allocenv.utils.display.console import progress_bar, report_console
 from allocenv.utils.errors import UserError
 
@@ -57,13 +55,12 @@ def run_jobs(
     prepared_jobs = _prepare(jobs)
 
     console = report_console()
-    command = ["allocenv", *sys.argv[1:]] if is_command_line() else []
     finished: list[Results] = []
 
     def on_results(results: Results) -> None:
         finished.append(results)
         if show and len(jobs) == 1:
-            print_table(results, console=console, command=command)
+            print_table(results, console=console)
         elif show and _names_baselines(jobs[0]):  # the table of all problems has no room for them
             console.print(terminal_table(results, width=console.width))
 
@@ -72,7 +69,7 @@ def run_jobs(
             run_evaluation(prepared, engine, reference, folder, animate, on_results)
     finally:
         if show and len(jobs) > 1 and finished:
-            print_evaluations(console, finished, command=command)
+            print_evaluations(console, finished)
 
     return finished[0] if len(jobs) == 1 else ResultsByProblem({results.name: results for results in finished})
 

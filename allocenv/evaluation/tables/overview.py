@@ -1,7 +1,7 @@
 """Several evaluations in one table, with a line for each problem and agent. The terminal and the report share it."""
 
-import math
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from rich import box
@@ -10,37 +10,63 @@ from rich.table import Table
 
 from allocenv.core.reporting.decimals import decimals_beside, decimals_to_show, format_number
 from allocenv.core.reporting.differences import format_margin, in_percent
-from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.advice import advice_on_undecided_agents
 from allocenv.evaluation.analysis.recommendation import describe_recommendation
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, choose_reference, featured_methods, summarize
-from allocenv.evaluation.tables.columns import NO_VALUE, name_cell, score_cell
-from allocenv.evaluation.tables.text import cautions, describe_warnings, markdown_grid, wrap_sentences
+from allocenv.evaluation.tables.columns import NO_VALUE, name_cell
+from allocenv.evaluation.tables.text import (
+    INTERVAL_SENTENCE,
+    cautions,
+    describe_warnings,
+    markdown_grid,
+    wrap_sentences,
+)
 from allocenv.utils.display.console import print_lines
 from allocenv.utils.display.escaping import markdown_text
 from allocenv.utils.display.spelling import shortest_names
 
+TEXT_COLUMNS = ("problem", "objective", "agent")
+
 
 class OverviewRow(NamedTuple):
-    """An agent beside the method that it is compared with, which is usually the best heuristic."""
+    """An agent beside the methods that it is compared with.
+
+    Attributes:
+        problem: the label of the evaluation.
+        results: the evaluation.
+        agent: one of the user's agents or, if there are none, another method.
+        reference: the method that the verdicts refer to, which is usually the best heuristic.
+        naive: the naive baseline, if it has played.
+        pretrained: the pretrained agent, if it has played beside one of the user's.
+    """
 
     problem: str
     results: ResultData
     agent: MethodSummary
     reference: MethodSummary
+    naive: MethodSummary | None
+    pretrained: MethodSummary | None
 
     @property
-    def percent(self) -> Interval | None:
-        """The difference in per cent, in its natural sign; None if there is none, or the reference's mean is zero."""
-        if not self.agent.is_compared:
-            return None
-        return in_percent(self.agent.difference, self.reference.objective.mean, self.results.objective_label)
+    def has_reference(self) -> bool:
+        """Whether there is another method to compare the agent with."""
+        return self.reference.method != self.agent.method
 
-    def objective_of(self, method: MethodSummary) -> float:
-        """Return a method's mean objective in its natural sign; NaN after an invalid plan."""
-        return self.results.objective_label.natural(method.objective.mean) if method.legal else math.nan
+    @property
+    def agent_name(self) -> str:
+        """The agent's name, with its number of seeds and anything that went wrong."""
+        name = name_cell(self.agent, self.results, self.results.warnings.get(self.agent.method)).text
+        return f"{kinds.PRETRAINED} {name}" if self.agent.kind == kinds.PRETRAINED != self.agent.method else name
+
+
+class Overview(NamedTuple):
+    """The texts of the table."""
+
+    headers: list[str]
+    rows: list[list[str]]
+    legend: list[str]  # sentences
 
 
 def problem_labels(evaluations: Sequence[ResultData]) -> list[str]:
@@ -55,121 +81,156 @@ def problem_labels(evaluations: Sequence[ResultData]) -> list[str]:
 
 
 def overview_rows(results: ResultData, label: str, reference: str | None = None) -> list[OverviewRow]:
-    """Return a row for each of the `featured_methods`. The `reference` applies if the evaluation has that method."""
+    """Return a row for each of the user's agents or, without any, for each of the `featured_methods`.
+
+    The `reference` applies if the evaluation has that method.
+    """
     results = results.final()
     reference = choose_reference(results, reference if reference in results.methods else None)
-    (baseline,) = (summary for summary in summarize(results, reference) if summary.method == reference)
-    return [OverviewRow(label, results, agent, baseline) for agent in featured_methods(results, reference)]
+    summaries = {summary.method: summary for summary in summarize(results, reference)}
 
-
-def overview_headers(rows: Sequence[OverviewRow]) -> list[str]:
-    """Return the names of the columns."""
-    are_heuristics = all(row.reference.method in (*row.results.rules, row.agent.method) for row in rows)
+    featured = featured_methods(results, reference)
+    own_agents = [summary for summary in featured if summary.kind == kinds.YOURS]
+    pretrained = next((summary for summary in featured if summary.kind == kinds.PRETRAINED and own_agents), None)
     return [
-        "problem",
-        "best heuristic" if are_heuristics else "compared with",
-        "agent",
-        "objective",
-        "score",
-        "verdict",
-        "n",
+        OverviewRow(label, results, agent, summaries[reference], summaries.get(results.naive), pretrained)
+        for agent in own_agents or featured
     ]
 
 
-def overview_cells(row: OverviewRow) -> list[str]:
-    """Return the texts of a row."""
-    results, agent = row.results, row.agent
-    decimals = decimals_beside([agent.objective.mean], row.reference.objective.mean)
+def overview_of(rows: Sequence[OverviewRow]) -> Overview:
+    """Return the table of these rows. It leaves out columns that would be empty, and names that say nothing."""
+    reference = "heuristic" if all(row.reference.method in row.results.rules for row in rows) else "reference"
+    are_all_yours = all(row.agent.kind == kinds.YOURS for row in rows)
+    result = "yours" if are_all_yours else "result"
 
-    def objective(method: MethodSummary) -> str:
-        return format_number(row.objective_of(method), decimals) if method.legal else "invalid"
+    columns = {
+        "problem": [row.problem for row in rows],
+        "objective": [f"{row.results.objective} {row.results.objective_label.arrow}" for row in rows],
+        "naive": [_objective_text(row, row.naive) for row in rows],
+        reference: [_objective_text(row, row.reference) if row.has_reference else NO_VALUE for row in rows],
+        "agent": [row.agent_name for row in rows],
+        result: [_objective_text(row, row.agent) for row in rows],
+        f"vs. {reference}": [verdict_text(row, row.agent) for row in rows],
+        "pretrained": [verdict_text(row, row.pretrained, with_margin=False) for row in rows],
+    }
 
-    name = name_cell(agent, results, results.warnings.get(agent.method)).text
-    if agent.kind == kinds.PRETRAINED != agent.method:
-        name = f"{kinds.PRETRAINED} {name}"
+    has_one_row_each = len({row.problem for row in rows}) == len(rows)
+    if are_all_yours and has_one_row_each and all(row.agent_name == row.agent.method for row in rows):
+        del columns["agent"]
 
-    return [
-        row.problem,
-        NO_VALUE if row.reference.method == agent.method else f"{row.reference.method} {objective(row.reference)}",
-        name,
-        f"{objective(agent)} {results.objective_label.arrow}",
-        score_cell(agent, results).text,
-        verdict_text(row),
-        f"{len(results.labels):,}",
-    ]
+    columns = {header: cells for header, cells in columns.items() if set(cells) != {NO_VALUE}}
+    return Overview(
+        list(columns), [list(cells) for cells in zip(*columns.values(), strict=True)], _legend(rows, reference)
+    )
 
 
-def verdict_text(row: OverviewRow) -> str:
-    """Return a verdict in words, such as `10.4 % ± 4.5 better`. A difference that decides never reads as zero."""
-    verdict = row.agent.verdict
-    if verdict is None:
+def verdict_text(row: OverviewRow, method: MethodSummary | None, with_margin: bool = True) -> str:
+    """Return a method's difference to the row's reference and its verdict, such as `10.4% ± 4.5 better`."""
+    if method is None or not method.is_compared:
         return NO_VALUE
-    if verdict == "undecided":
-        return "no clear difference"
 
-    difference, unit = (row.percent, " %") if row.percent else (row.agent.difference, "")
-    decimals = decimals_to_show(difference.mean, 1)
-    return f"{format_number(abs(difference.mean), decimals)}{unit}{format_margin(difference, decimals)} {verdict}"
+    percent = in_percent(method.difference, row.reference.objective.mean, row.results.objective_label)
+    difference, unit = (percent, "%") if percent else (method.difference, "")
 
+    is_significant = method.verdict in ("better", "worse")
+    decimals = decimals_to_show(difference.mean, 1) if is_significant else 1  # such a difference never reads as zero
+    if method.verdict is None:
+        return f"{format_number(difference.mean, decimals, '+')}{unit}"
 
-def overview_legend(rows: Sequence[OverviewRow]) -> list[str]:
-    """Return the sentences that say what the data is, and explain the columns."""
-    results_by_problem = {row.problem: row.results for row in rows}
-    origins = {results.origin for results in results_by_problem.values()}
-
-    sentences = []
-    if len(origins) == 1 and all(origins):
-        sentences.append(f"The n instances are {min(origins)}.")
-    else:
-        sentences += [f"{problem} has {each.origin}." for problem, each in results_by_problem.items() if each.origin]
-
-    sentences += ["Score: 0 is the naive method, and 1 the best heuristic.", "± is half the 95 % interval."]
-    if any(row.agent.kind == kinds.PRETRAINED for row in rows):
-        sentences.append("A pretrained agent is a selected training, often a longer one.")
-
-    objectives = "; ".join(f"{results.objective} ({problem})" for problem, results in results_by_problem.items())
-    return [*sentences, f"The objectives, where ↓ means that lower is better: {objectives}."]
+    margin = format_margin(difference, decimals) if with_margin else ""
+    return f"{format_number(abs(difference.mean), decimals)}{unit}{margin} {method.verdict}"
 
 
-def print_evaluations(
-    console: Console, evaluations: Sequence[ResultData], reference: str | None = None, command: Sequence[str] = ()
-) -> None:
-    """Print what could be misread in each evaluation, and then the table. `command` is for the advice below it."""
-    rows = _all_rows(evaluations, reference)
+def describe_result(row: OverviewRow) -> str:
+    """Return a sentence with the agent's verdict, and the two objectives behind it; empty without a verdict."""
+    relations = {"better": "beats", "worse": "is behind", "undecided": "is not clearly different from"}
+    if row.agent.verdict is None:
+        return ""
+
+    subject = f"Your agent {row.agent.method}" if row.agent.kind == kinds.YOURS else row.agent_name
+    own, other = (_objective_text(row, method) for method in (row.agent, row.reference))
+    return (
+        f"{subject} {relations[row.agent.verdict]} {row.reference.method}: its {row.results.objective} is {own} "
+        f"against {other} ({verdict_text(row, row.agent)}, on {len(row.results.labels):,} instances)."
+    )
+
+
+def print_evaluations(console: Console, evaluations: Sequence[ResultData], reference: str | None = None) -> None:
+    """Print what could be misread in each evaluation, and then the table and the recommendations."""
+    overview = _overview_of_all(evaluations, reference)
     print_lines(console, _remarks(evaluations))
-    console.print(_terminal_table(rows))
-    print_lines(console, wrap_sentences(overview_legend(rows), console.width))
+    console.print(_terminal_table(overview))
+    print_lines(console, ["", *wrap_sentences(overview.legend, console.width)])
 
     labelled = list(zip(problem_labels(evaluations), evaluations, strict=True))
     advice = [(label, describe_recommendation(results)) for label, results in labelled]
     print_lines(console, [f"{label}: {sentence}" for label, sentence in advice if sentence])
-    print_lines(console, advice_on_undecided_agents(labelled, reference, command))
+    print_lines(console, advice_on_undecided_agents(labelled, reference))
 
 
 def markdown_overview(evaluations: Sequence[ResultData]) -> str:
     """Return the table as Markdown, followed by its legend, the cautions and the warnings."""
-    rows = _all_rows(evaluations, None)
-    footer = " ".join([*overview_legend(rows), *_remarks(evaluations)])
-    return f"{markdown_grid(overview_headers(rows), [*map(overview_cells, rows)])}\n\n{markdown_text(footer)}\n"
+    overview = _overview_of_all(evaluations, None)
+    footer = " ".join([*overview.legend, *_remarks(evaluations)])
+    return f"{markdown_grid(overview.headers, overview.rows)}\n\n{markdown_text(footer)}\n"
 
 
-def _terminal_table(rows: Sequence[OverviewRow]) -> Table:
-    table = Table(box=box.SIMPLE_HEAD, show_edge=False, pad_edge=False, collapse_padding=True)
-    problem, reference, agent, *figures = overview_headers(rows)
-    table.add_column(problem, overflow="fold")
-    table.add_column(reference, justify="right", overflow="fold")
-    table.add_column(agent, overflow="fold")
-    for header in figures:
-        table.add_column(header, justify="right", no_wrap=True)
-
-    for row in rows:
-        table.add_row(*overview_cells(row), style="bold" if row.agent.kind == kinds.YOURS else None)
-    return table
-
-
-def _all_rows(evaluations: Sequence[ResultData], reference: str | None) -> list[OverviewRow]:
+def _overview_of_all(evaluations: Sequence[ResultData], reference: str | None) -> Overview:
     labelled = zip(evaluations, problem_labels(evaluations), strict=True)
-    return [row for results, label in labelled for row in overview_rows(results, label, reference)]
+    return overview_of([row for results, label in labelled for row in overview_rows(results, label, reference)])
+
+
+def _objective_text(row: OverviewRow, method: MethodSummary | None) -> str:
+    """Return a method's mean objective, with enough decimals to tell the row's agent from its reference."""
+    if method is None:
+        return NO_VALUE
+    if not method.legal:
+        return "invalid"
+
+    decimals = decimals_beside([row.agent.objective.mean], row.reference.objective.mean)
+    return format_number(row.results.objective_label.natural(method.objective.mean), decimals)
+
+
+def _legend(rows: Sequence[OverviewRow], reference: str) -> list[str]:
+    """Return the sentences that say what the data is, and explain the columns."""
+    results = {row.problem: row.results for row in rows}
+    sizes = _usually({problem: f"{len(each.labels):,}" for problem, each in results.items()})
+    origins = _usually({problem: each.origin for problem, each in results.items()})
+    references = {row.problem: row.reference.method for row in rows if row.has_reference}
+
+    sentences = [
+        f"Test instances per problem: {sizes}" + (f", from {origins}." if origins else "."),
+        "Arrows point towards better values.",
+        INTERVAL_SENTENCE,
+    ]
+    if references:
+        names = ", ".join(f"{name} ({problem})" for problem, name in references.items())
+        sentences.append(f"{reference.capitalize()}s: {names}.")
+    if any(row.pretrained or row.agent.kind == kinds.PRETRAINED for row in rows):
+        sentences.append(f"The pretrained agent ships with allocenv, and is also compared with the {reference}.")
+        sentences.append("We picked it from our own runs, and it often trained for longer.")
+    return sentences
+
+
+def _usually(values: Mapping[str, str]) -> str:
+    """Return the most common of the problems' values, followed by any others, such as `100 (200 for task)`."""
+    ((usual, _),) = Counter(values.values()).most_common(1)
+    exceptions = [f"{value} for {problem}" for problem, value in values.items() if value != usual]
+    return f"{usual} ({', '.join(exceptions)})" if exceptions else usual
+
+
+def _terminal_table(overview: Overview) -> Table:
+    table = Table(box=box.SIMPLE_HEAD, show_edge=False, pad_edge=False, collapse_padding=True)
+    for header in overview.headers:
+        if header in TEXT_COLUMNS:
+            table.add_column(header, overflow="fold")
+        else:
+            table.add_column(header, justify="right", no_wrap=True)
+
+    for cells in overview.rows:
+        table.add_row(*cells)
+    return table
 
 
 def _remarks(evaluations: Sequence[ResultData]) -> list[str]:

@@ -49,6 +49,7 @@ from allocenv.utils.display.console import WIDTH, print_lines, report_console, s
 from allocenv.utils.display.escaping import markdown_code, markdown_text
 
 CAUTION = "Caution:"  # a note that starts with this is also shown beside the table of several problems
+INTERVAL_SENTENCE = "± is the 95% confidence interval."
 PARTIAL_GAP = "A gap with (k/n) covers only the k valid plans of n."
 BEST_KNOWN_ROUNDING = 1e-4  # of published values, as a gap
 
@@ -57,13 +58,9 @@ def print_table(
     results: ResultData,
     reference: str | None = None,
     console: Console | None = None,
-    command: Sequence[str] = (),
     names: Mapping[str, str] | None = None,
 ) -> None:
-    """Print the table, its main notes, all warnings and the advice.
-
-    `command` is for `advice_on_undecided`, and `names` for `describe_recommendation`.
-    """
+    """Print the table, its main notes, all warnings and the advice. `names` is for `describe_recommendation`."""
     console = console or report_console()
     console.print(terminal_table(results, reference, console.width))
     print_lines(console, _terminal_notes(results, console.width))
@@ -73,7 +70,7 @@ def print_table(
 
     for warning in describe_warnings(results):
         console.print(f"Warning: {warning}", soft_wrap=True)
-    advice = [describe_recommendation(results, names), *advice_on_undecided(results, reference, command)]
+    advice = [describe_recommendation(results, names), *advice_on_undecided(results, reference)]
     print_lines(console, filter(None, advice))
 
 
@@ -81,7 +78,7 @@ def _terminal_notes(results: ResultData, width: int) -> list[str]:
     """Return the lines under the table: the legend, and what could be misread. Files have more notes."""
     results = results.final()
     sentences = [_describe_scale(results)] if len(results.methods) > 1 else []
-    sentences.append("± is half the 95 % interval." if len(results.labels) > 1 else _describe_intervals(results))
+    sentences.append(INTERVAL_SENTENCE if len(results.labels) > 1 else _describe_intervals(results))
     sentences += [note for note in _result_notes(results) if not note.startswith(CAUTION)]
     return [*wrap_sentences(sentences, width), *cautions(results)]
 
@@ -161,7 +158,7 @@ def legend(results: ResultData, reference: str | None = None) -> list[str]:
     sentences = [_describe_scale(results), _describe_intervals(results)]
     if any(summary.verdict == "undecided" for summary in summarize(results, reference)):
         reference = choose_reference(results, reference)
-        sentences.append(f"Undecided: with {count_instances(results)}, a difference to {reference} may be chance.")
+        sentences.append(f"Undecided means that the difference to {reference} is not significant.")
     return sentences
 
 
@@ -190,7 +187,7 @@ def footnotes(results: ResultData) -> list[str]:
     limits = {row.limit for row in results.final().rows if row.method in searches and math.isfinite(row.limit)}
     if limits:
         seconds = " or ".join(f"{limit:g}" for limit in sorted(limits))
-        work = f"Searches get fixed work, which takes our reference machine {seconds} s."
+        work = f"Each search gets a fixed amount of work, which takes {seconds} s on our reference machine."
         sentences.append(f"Times are per instance. {work}")
 
     if results.checkpoints:
@@ -216,8 +213,8 @@ def _result_notes(results: ResultData, methods: Collection[str] | None = None) -
     for summary in summarize(results):
         if summary.n_out_of_time:
             sentences.append(
-                f"{summary.method} ran out of time in {summary.n_out_of_time} of {summary.n_plans} runs, and then "
-                "counts with the best plan that it had."
+                f"{summary.method} ran out of time in {summary.n_out_of_time} of {summary.n_plans} runs, where its "
+                "best plan so far was used."
             )
     return sentences
 
@@ -247,7 +244,7 @@ def _bound_notes(results: ResultData) -> list[str]:
     bound = format_number(results.objective_label.natural(results.mean_bound), objective_decimals(results))
     side = "above" if results.higher_is_better else "below"
     sentence = f"Bound: no method can have a mean objective {side} {bound}."
-    return [f"{sentence} Excess: the mean's distance to that." if results.shows_excess else sentence]
+    return [f"{sentence} Excess is the distance to that bound." if results.shows_excess else sentence]
 
 
 def _gap_cautions(results: ResultData) -> list[str]:
@@ -329,8 +326,10 @@ def _describe_scale(results: ResultData) -> str:
         return f"Score: 0 is {results.naive}, and 1 is the best heuristic, {rule}."
     if has_scale_methods(results) and rule == results.naive:
         return f"No score: on these instances, no heuristic beats the naive baseline, {rule}."
+    if has_scale_methods(results) and len(results.labels) == 1:
+        return "No score: it needs several instances."
     if has_scale_methods(results):
-        return f"No score: with {count_instances(results)}, {rule} is not clearly better than {results.naive}."
+        return f"No score: on these instances, the lead of {rule} over {results.naive} is not significant."
     if any(row.method == results.naive and not row.legal for row in results.rows):
         return f"No score: {results.naive}, which would score 0, has invalid plans."
     if results.rules:
@@ -346,12 +345,12 @@ def _describe_scale(results: ResultData) -> str:
 def _describe_intervals(results: ResultData) -> str:
     units = interval_units(results)
     if not units:
-        return "A single instance gives no interval, and so no verdict."
+        return "A single instance gives no confidence interval, so there is no verdict."
 
     scope = "" if len(results.labels) > 1 else ", which holds only for this instance"
-    sentence = f"±: half the 95 % interval (Student's t) over {' and '.join(units)}{scope}."
+    sentence = f"± is the 95% confidence interval (Student's t) over {' and '.join(units)}{scope}."
     if len(units) > 1:
-        sentence += " That of an objective with several training seeds is over these alone."
+        sentence += " For an objective with several training seeds, it is over the seeds only."
     return sentence
 
 

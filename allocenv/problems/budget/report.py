@@ -51,7 +51,7 @@ def notes(problem: Budget, instances: Sequence[Instance]) -> list[str]:
     n_distinct = len(np.unique(keys))
     if n_distinct == len(keys):
         return []
-    return [f"Caution: these pools repeat {n_distinct:,} prompts. The intervals would be wider for new ones."]
+    return [f"Caution: these instances reuse {n_distinct:,} prompts. With new prompts, the intervals would be wider."]
 
 
 def excerpt(instance: Instance) -> Instance:
@@ -60,4 +60,15 @@ def excerpt(instance: Instance) -> Instance:
     return instance._replace(pool=pool, passes=min(instance.passes, EXCERPT_PASSES))
 
 
-REPORT = Report(baselines=lambda problem: BASELINES, notes=notes, excerpt=excerpt, table=table)
+METRIC_LABELS = {
+    "value": "total value of the groups",
+    "mixed_groups": "groups with both outcomes (fraction)",
+    "effective_gradients": "rollouts in such groups (fraction)",
+    "mean_group": "mean group size (rollouts)",
+    "largest_group": "largest group (rollouts)",
+    "relative_value": "value relative to equal_8",
+}
+
+REPORT = Report(
+    metric_labels=METRIC_LABELS, baselines=lambda problem: BASELINES, notes=notes, excerpt=excerpt, table=table
+)

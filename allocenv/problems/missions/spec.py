@@ -21,6 +21,7 @@ BASELINES = Baselines(
     pretrained="two_stage",
     rivals=("hardest_first", "critical_path"),
 )
+METRIC_LABELS = {"makespan": "makespan (units of time)", "travel": "total travel time", "unserved": "tasks not served"}
 
 
 def split_missions(problem: Missions) -> DataSplit:
@@ -44,5 +45,7 @@ SPEC = ProblemSpec(
     n_validation_instances=128,
     origins=dict.fromkeys(AIRCRAFT_SETS, origin.REAL),
     own_data=OwnData(split_missions, parts=tasks_of, parts_name="tasks"),
-    report=Report(baselines=lambda problem: BASELINES, published=lambda mission: mission.published),
+    report=Report(
+        baselines=lambda problem: BASELINES, published=lambda mission: mission.published, metric_labels=METRIC_LABELS
+    ),
 )

@@ -451,7 +451,7 @@ class Storage(Problem[BatchState, Window]):
 
     @property
     def minimises(self) -> str:
-        return "(mean latency + wear) / Fast-Only" if self.wear_price else "mean latency / Fast-Only"
+        return "relative latency and wear" if self.wear_price else "relative latency"
 
     def cost(self, state: BatchState, row: int) -> float:
         model = state.model

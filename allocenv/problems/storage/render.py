@@ -120,10 +120,10 @@ def _text_bar(fraction: float) -> str:
 
 
 def _result(state: State, row: int, device_of: IntArray) -> str:
-    held = f"The fast device holds {(device_of == 0).mean():.0%} of the data"
+    held = f"{(device_of == 0).mean():.0%} of the data"
     if state.pages_served[row] == 0:
-        return held
-    return f"{held}, and had {state.fast_pages[row] / state.pages_served[row]:.0%} of what was requested"
+        return f"The fast device holds {held}"
+    return f"Hit rate: {state.fast_pages[row] / state.pages_served[row]:.0%}, with {held} on the fast device"
 
 
 def _last_placement(requests: Requests, state: State, row: int, names: list[str]) -> tuple[LongArray, str]:

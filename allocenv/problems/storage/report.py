@@ -72,7 +72,7 @@ def table(problem: Storage, windows: Mapping[str, Window], rows: Sequence[Row]) 
         columns=_columns(problem),
         caption=(
             f"{system.description}. Moves {system.accounting}: {ACCOUNTING_DESCRIPTIONS[system.accounting]}. "
-            "A policy's own time to decide is not charged."
+            "Latency is relative to a fast device of unlimited size, and leaves out a policy's own time to decide."
         ),
         notes=[*_trace_notes(problem, windows), *_overload_notes(rows)],
     )
@@ -116,8 +116,8 @@ def _columns(problem: Storage) -> tuple[Column, ...]:
         *wear_columns,
         Column("latency µs", "mean_latency_us"),
         Column("p99 µs", "p99_us", 0, interval=False),
-        Column(f"KiB to {problem.system.devices[0].name} per request", "written_kib", interval=False),
-        Column("pages on fast %", "on_fastest", scale=100, interval=False, brief=False),
+        Column("KiB written to fast device", "written_kib", interval=False),
+        Column("hit rate %", "on_fastest", scale=100, interval=False, brief=False),
         Column("CPU µs per request", "cpu_us", 2, interval=False),
     )
 
@@ -155,7 +155,19 @@ def _about_others(labels: Collection[str]) -> str:
     return f" That holds for {len(labels)} of the traces." if len(labels) > 1 else ""
 
 
+METRIC_LABELS = {
+    "cost_us": "latency plus wear per request (µs)",
+    "mean_latency_us": "mean latency (µs)",
+    "p99_us": "99th percentile of the latency (µs)",
+    "written_kib": "KiB written to the fast device per request",
+    "on_fastest": "hit rate (fraction of pages)",
+    "promoted": "pages moved to a faster device",
+    "demoted": "pages moved to a slower device",
+    "load": "busiest device's utilisation (fraction of time)",
+}
+
 REPORT = Report(
+    metric_labels=METRIC_LABELS,
     outside_training=outside_training,
     baselines=baselines,
     excerpt=excerpt_of,

@@ -154,14 +154,14 @@ def allocate_state(n_rows: int, dims: Dimensions) -> State:
     )
 
 
-def reset_row(state: State, objective: CompiledObjective, row: int, cluster: Cluster, max_moves: int) -> None:
+def reset_row(state: State, weights: CompiledObjective, row: int, cluster: Cluster, max_moves: int) -> None:
     """Start an episode of at most `max_moves` steps on the cluster."""
     load_cluster(state, row, cluster)
-    if objective.fill_weight:
+    if weights.fill_weight:
         typical = typical_table(cluster)
         state.typical[row] = 0
         state.typical[row, : typical.shape[0], : typical.shape[1]] = typical
-    _recount_totals(state, objective, row)
+    _recount_totals(state, weights, row)
 
     state.start_objective[row] = state.objective[row]
     state.steps_left[row] = max_moves
@@ -203,7 +203,7 @@ def load_cluster(state: State, row: int, cluster: Cluster) -> None:
     place_all(alloc, row, cluster.bin_of, cluster.variant_of)
 
 
-def _recount_totals(state: State, objective: CompiledObjective, row: int) -> None:
+def _recount_totals(state: State, weights: CompiledObjective, row: int) -> None:
     """Compute the row's coefficients and totals from scratch."""
     alloc = state.alloc
     n_pms = int(alloc.n_bins[row])
@@ -213,7 +213,7 @@ def _recount_totals(state: State, objective: CompiledObjective, row: int) -> Non
     free = capacity - used
 
     typical = state.typical[row]
-    coefficients = coefficients_from(objective, capacity, free, typical)
+    coefficients = coefficients_from(weights, capacity, free, typical)
     state.base[row] = coefficients.base
     state.chunk_value[row] = coefficients.chunk_value
     state.emptied_value[row] = coefficients.emptied_value
@@ -221,10 +221,10 @@ def _recount_totals(state: State, objective: CompiledObjective, row: int) -> Non
     state.fill_value[row] = coefficients.fill_value
     state.unit[row] = coefficients.unit
 
-    n_chunks = chunks_of(objective, free).sum(axis=1)
+    n_chunks = chunks_of(weights, free).sum(axis=1)
     n_emptied = int((alloc.n_held[row, :n_pms][active] == 0).sum())
-    loads = loads_of(objective, capacity, used).sum(axis=1)
-    fill = int(machine_fills(objective, typical, free).sum())
+    loads = loads_of(weights, capacity, used).sum(axis=1)
+    fill = int(machine_fills(weights, typical, free).sum())
     state.n_chunks[row] = n_chunks
     state.n_emptied[row] = n_emptied
     state.loads[row] = loads
@@ -308,14 +308,14 @@ def placement_mask(state: State, slots: IntArray, out: BoolArray, lo: int, hi: i
 
 
 @kernel
-def step(objective: CompiledObjective, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
+def step(weights: CompiledObjective, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
     """Carry out one action in each of the rows `lo` to `hi - 1`.
 
     The reward is the number of chunks gained, minus the price of the migration. An illegal action uses up the step and
     is penalised like the loss of one chunk.
 
     Args:
-        objective: the objective, its goal and the price of a migration.
+        weights: the objective, its goal and the price of a migration.
         state: the episodes, modified in place.
         actions: (VM, machine * V + variant) for each row, [B, 2]. The action (M, 0) ends the episode.
         out: receives the results.
@@ -349,16 +349,16 @@ def step(objective: CompiledObjective, state: State, actions: IntArray, out: Out
             continue
 
         objective_before = state.objective[row]
-        migrate(objective, state, row, vm, pm, variant)
+        migrate(weights, state, row, vm, pm, variant)
 
         decrease = objective_before - state.objective[row]
-        out.rewards[row] = migration_reward(objective, decrease, state.unit[row], state.cost[row, vm])
-        if state.objective[row] <= objective.goal:
+        out.rewards[row] = migration_reward(weights, decrease, state.unit[row], state.cost[row, vm])
+        if state.objective[row] <= weights.goal:
             out.terminated[row] = True
 
 
 @kernel
-def migrate(objective: CompiledObjective, state: State, row: int, vm: int, pm: int, variant: int) -> None:
+def migrate(weights: CompiledObjective, state: State, row: int, vm: int, pm: int, variant: int) -> None:
     """Carry out a legal migration, and update the totals and the objective."""
     source = state.alloc.bin_of[row, vm]
     state.last_move[row, 0] = vm
@@ -366,17 +366,17 @@ def migrate(objective: CompiledObjective, state: State, row: int, vm: int, pm: i
     state.last_move[row, 2] = state.alloc.variant_of[row, vm]
 
     # Take both machines out of the totals, move the VM, and count them again.
-    _add_to_totals(objective, state, row, source, -1)
+    _add_to_totals(weights, state, row, source, -1)
     if pm != source:
-        _add_to_totals(objective, state, row, pm, -1)
+        _add_to_totals(weights, state, row, pm, -1)
 
     move(state.alloc, row, vm, pm, variant)
     count_member(state.constraints, row, vm, source, -1)
     count_member(state.constraints, row, vm, pm, 1)
 
-    _add_to_totals(objective, state, row, source, 1)
+    _add_to_totals(weights, state, row, source, 1)
     if pm != source:
-        _add_to_totals(objective, state, row, pm, 1)
+        _add_to_totals(weights, state, row, pm, 1)
     _update_objective(state, row)
 
     state.n_moves[row] += 1
@@ -385,20 +385,20 @@ def migrate(objective: CompiledObjective, state: State, row: int, vm: int, pm: i
 
 
 @kernel
-def _add_to_totals(objective: CompiledObjective, state: State, row: int, pm: int, sign: int) -> None:
+def _add_to_totals(weights: CompiledObjective, state: State, row: int, pm: int, sign: int) -> None:
     """Add an active machine to the totals of its row (`sign` 1), or subtract it (`sign` -1)."""
     alloc = state.alloc
 
-    for term in range(objective.term_resource.size):
+    for term in range(weights.term_resource.size):
         state.n_chunks[row, term] += sign * count_chunks(
-            objective, alloc, row, term, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT
+            weights, alloc, row, term, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT
         )
-    for i in range(objective.load_rows.shape[0]):
-        state.loads[row, i] += sign * machine_load(objective, alloc, row, i, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT)
+    for i in range(weights.load_rows.shape[0]):
+        state.loads[row, i] += sign * machine_load(weights, alloc, row, i, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT)
     if alloc.n_held[row, pm] == 0:
         state.n_emptied[row] += sign
-    if objective.fill_weight:
-        state.fill[row] += sign * fill_after(objective, state, row, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT)
+    if weights.fill_weight:
+        state.fill[row] += sign * fill_after(weights, state, row, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT)
 
     for shape in range(state.n_room.shape[1]):
         for variant in range(alloc.n_variants[row, shape]):
@@ -424,12 +424,12 @@ def _update_objective(state: State, row: int) -> None:
 
 @inlined
 def machine_value(
-    objective: CompiledObjective, state: State, row: int, pm: int, shape: int, leaving: int, arriving: int
+    weights: CompiledObjective, state: State, row: int, pm: int, shape: int, leaving: int, arriving: int
 ) -> float:
     """Return how much an active machine would lower the objective after a hypothetical departure and arrival.
 
     Args:
-        objective: the objective.
+        weights: the objective.
         state: the episodes, left unmodified.
         row: the episode.
         pm: the machine.
@@ -440,12 +440,12 @@ def machine_value(
     alloc = state.alloc
 
     value = 0.0
-    for term in range(objective.term_resource.size):
-        value += state.chunk_value[row, term] * count_chunks(objective, alloc, row, term, pm, shape, leaving, arriving)
-    for i in range(objective.load_rows.shape[0]):
-        value -= state.load_value[row, i] * machine_load(objective, alloc, row, i, pm, shape, leaving, arriving)
-    if objective.fill_weight:
-        value += state.fill_value[row] * fill_after(objective, state, row, pm, shape, leaving, arriving)
+    for term in range(weights.term_resource.size):
+        value += state.chunk_value[row, term] * count_chunks(weights, alloc, row, term, pm, shape, leaving, arriving)
+    for i in range(weights.load_rows.shape[0]):
+        value -= state.load_value[row, i] * machine_load(weights, alloc, row, i, pm, shape, leaving, arriving)
+    if weights.fill_weight:
+        value += state.fill_value[row] * fill_after(weights, state, row, pm, shape, leaving, arriving)
 
     n_held = alloc.n_held[row, pm]
     if arriving >= 0:
@@ -459,7 +459,7 @@ def machine_value(
 
 @inlined
 def count_chunks(
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     alloc: ResourceState,
     row: int,
     term: int,
@@ -469,14 +469,14 @@ def count_chunks(
     arriving: int,
 ) -> int:
     """Return how many chunks of a term would fit on the machine. The change is described as for `machine_value`."""
-    chunk = objective.term_chunk[term]
-    nodes = objective.term_nodes[term]
-    n_cells = 1 if nodes == ON_HOST else objective.n_cells
+    chunk = weights.term_chunk[term]
+    nodes = weights.term_nodes[term]
+    n_cells = 1 if nodes == ON_HOST else weights.n_cells
 
     total = 0
     max_per_cell = 0
     for cell in range(n_cells):
-        resource = objective.term_resource[term] + cell * objective.n_cell_resources
+        resource = weights.term_resource[term] + cell * weights.n_cell_resources
         free = alloc.capacity[row, resource, pm] - alloc.used[row, resource, pm]
         if leaving >= 0:
             free += alloc.demand[row, shape, leaving, resource]
@@ -494,7 +494,7 @@ def count_chunks(
 
 @kernel
 def machine_load(
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     alloc: ResourceState,
     row: int,
     index: int,
@@ -506,8 +506,8 @@ def machine_load(
     """Return the machine's load in one of the L balanced resources. The change is described as for `machine_value`."""
     capacity = 0
     used = 0
-    for cell in range(objective.load_rows.shape[1]):
-        resource = objective.load_rows[index, cell]
+    for cell in range(weights.load_rows.shape[1]):
+        resource = weights.load_rows[index, cell]
         if resource < 0:
             continue
 
@@ -523,7 +523,7 @@ def machine_load(
 
 @kernel
 def fill_after(
-    objective: CompiledObjective, state: State, row: int, pm: int, shape: int, leaving: int, arriving: int
+    weights: CompiledObjective, state: State, row: int, pm: int, shape: int, leaving: int, arriving: int
 ) -> int:
     """Return the machine's fill. The change is described as for `machine_value`."""
     alloc = state.alloc
@@ -534,13 +534,13 @@ def fill_after(
             free[resource] += alloc.demand[row, shape, leaving, resource]
         if arriving >= 0:
             free[resource] -= alloc.demand[row, shape, arriving, resource]
-    return machine_fill(state.typical[row], free, objective.n_cells, objective.n_cell_resources)
+    return machine_fill(state.typical[row], free, weights.n_cells, weights.n_cell_resources)
 
 
 # Invariants
 
 
-def check(objective: CompiledObjective, state: State, row: int) -> None:
+def check(weights: CompiledObjective, state: State, row: int) -> None:
     """Raise ValueError if any incrementally updated value differs from its recomputed value."""
     n_vms = int(state.alloc.n_items[row])
     bin_of = state.alloc.bin_of[row, :n_vms]
@@ -549,7 +549,7 @@ def check(objective: CompiledObjective, state: State, row: int) -> None:
     rebuilt = deepcopy(state)
     place_all(rebuilt.alloc, row, bin_of, variant_of)
     recount_members(rebuilt.constraints, row, bin_of)
-    _recount_totals(rebuilt, objective, row)
+    _recount_totals(rebuilt, weights, row)
 
     pairs: dict[str, tuple[Array, Array]] = {
         "group_count": (state.constraints.group_count, rebuilt.constraints.group_count),

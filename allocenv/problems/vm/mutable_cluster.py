@@ -60,10 +60,10 @@ class MutableCluster:
         compiled_objective: the objective.
     """
 
-    def __init__(self, cluster: Cluster, objective: CompiledObjective) -> None:
+    def __init__(self, cluster: Cluster, weights: CompiledObjective) -> None:
         self.cluster = cluster
-        self.compiled_objective = objective
-        self.coefficients = coefficients_of(cluster, objective)
+        self.compiled_objective = weights
+        self.coefficients = coefficients_of(cluster, weights)
 
         self.state = model.allocate_state(1, model.dimensions_of(cluster))
         model.load_cluster(self.state, 0, cluster)
@@ -73,9 +73,9 @@ class MutableCluster:
         self.variant_of: IntArray = alloc.variant_of[0]  # [M]
         self.n_held: IntArray = alloc.n_held[0]  # [N]
         self.free: LongArray = alloc.capacity[0].astype(np.int64) - alloc.used[0]  # [R, N]
-        self.chunks = chunks_of(objective, self.free)  # [T, N]
-        self._loads = loads_of(objective, alloc.capacity[0], alloc.used[0])  # [L, N]
-        self._fills = machine_fills(objective, self.coefficients.typical, self.free)  # [N]
+        self.chunks = chunks_of(weights, self.free)  # [T, N]
+        self._loads = loads_of(weights, alloc.capacity[0], alloc.used[0])  # [L, N]
+        self._fills = machine_fills(weights, self.coefficients.typical, self.free)  # [N]
 
         # Totals over the active machines
         self._total_chunks = self.chunks[:, cluster.active].sum(axis=1)

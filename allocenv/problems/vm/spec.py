@@ -17,6 +17,8 @@ from allocenv.problems.vm.solvers.linear import is_tuned_for
 from allocenv.problems.vm.solvers.look_ahead import LookAhead
 from allocenv.problems.vm.solvers.registry import DESCRIPTIONS, solvers_for
 
+METRIC_LABELS = {"gain": "improvement of the objective", "moves": "migrations", "emptied": "machines emptied"}
+
 
 def baselines(problem: VMRescheduling) -> Baselines:
     """Return the main baselines. The planner combines search and the exact solver, so neither does better."""
@@ -69,6 +71,6 @@ SPEC = ProblemSpec(
     n_validation_instances=10,  # a step on 100 machines is slow, and the score varies little between clusters
     origins=dict.fromkeys(SETS_FROM_REAL_DATA, origin.SEMI_SYNTHETIC) | dict.fromkeys(REAL_SNAPSHOTS, origin.REAL),
     own_data=OWN_DATA,
-    report=Report(baselines=baselines, notes=notes),
+    report=Report(baselines=baselines, notes=notes, metric_labels=METRIC_LABELS),
     observation_rules={"look_ahead": LookAhead()},
 )

@@ -20,6 +20,11 @@ BASELINES = Baselines(
     pretrained="two_stage",
     rivals=("gittins", "index_vote", "adaptive_consistency"),
 )
+METRIC_LABELS = {
+    "accuracy": "accuracy (fraction)",
+    "tokens": "tokens per question (in mean samples)",
+    "samples": "samples per question",
+}
 
 
 def notes(problem: Voting, instances: Sequence[Questions]) -> list[str]:
@@ -45,6 +50,6 @@ SPEC = ProblemSpec(
     n_validation_instances=200,  # on fewer, luck can hide the rule's lead over the naive method, and there is no score
     origins=ORIGINS,
     own_data=OWN_DATA,
-    report=Report(baselines=lambda problem: BASELINES, notes=notes),
+    report=Report(baselines=lambda problem: BASELINES, notes=notes, metric_labels=METRIC_LABELS),
     catalogue={"Methods of `evaluate voting-curves`": {name: method.description for name, method in METHODS.items()}},
 )

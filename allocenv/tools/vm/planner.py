@@ -292,7 +292,7 @@ def _count_limited(cluster: Cluster, transfers: Sequence[Transfer], drain_pms: S
 def _with_late_repairs(
     attempt: _Attempt,
     cluster: Cluster,
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     max_moves: int,
     seconds: float,
     drain_pms: Sequence[str],
@@ -302,7 +302,7 @@ def _with_late_repairs(
     drained = replace(cluster.after_moves(attempt.transfers), movable=cluster.movable & ~is_moved)
 
     moves_left = max_moves - _count_limited(cluster, attempt.transfers, drain_pms)
-    late_repairs = find_repairs(drained, objective, moves_left, seconds, drain_pms, is_after_drain=True)
+    late_repairs = find_repairs(drained, weights, moves_left, seconds, drain_pms, is_after_drain=True)
     return attempt._replace(late_repairs=late_repairs)
 
 

@@ -77,6 +77,7 @@ def test_a_pretrained_agent_acts_legally_and_beats_random_play(name):
 def test_weights_for_another_preset_are_not_available():
     assert pretrained_solvers(TaskAllocation("rbf")).keys() == {
         "two_stage",
+        "members",
         "preassign",
         "preassign_sampled",
     }

@@ -67,7 +67,7 @@ def test_the_best_solver_of_each_kind_but_searches_becomes_a_baseline():
 
 
 def test_a_quick_solver_that_stands_for_the_search_becomes_a_baseline():
-    validation = Validation(make_problem("voting", **SMALL_PARAMS["voting"]), 2)
+    validation = Validation(make_problem("voting"), 2)
 
     assert set(final_baselines(validation)) == {"self_consistency", "index", "gittins"}
 

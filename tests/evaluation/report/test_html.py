@@ -222,12 +222,11 @@ def test_the_summary_shows_the_users_agent_beside_the_best_rule(summary_of):
     assert summary_of(results) == [
         {
             "problem": "vm",
-            "best heuristic": "best_fit 0.3000",
-            "agent": "mine",
-            "objective": "0.4000 ↓",
-            "score": "0.50",
-            "verdict": "33.3 % ± 4.2 worse",
-            "n": "2",
+            "objective": "fragment rate ↓",
+            "naive": "0.5000",
+            "heuristic": "0.3000",
+            "yours": "0.4000",
+            "vs. heuristic": "33.3% ± 4.2 worse",
         }
     ]
 
@@ -235,22 +234,22 @@ def test_the_summary_shows_the_users_agent_beside_the_best_rule(summary_of):
 @pytest.mark.parametrize(
     ("objectives", "verdict"),
     [
-        ([0.1, 0.401], "28.4 % ± 1.8 better"),
-        ([0.3, 0.601], "28.7 % ± 1.8 worse"),
-        ([0.1, 0.45], "no clear difference"),
-        ([0.2, 0.5], "no clear difference"),
+        ([0.1, 0.401], "28.4% ± 1.8 better"),
+        ([0.3, 0.601], "28.7% ± 1.8 worse"),
+        ([0.1, 0.45], "21.4% ± 90.8 undecided"),
+        ([0.2, 0.5], "0.0% ± 0.0 undecided"),
     ],
 )
 def test_the_verdict_follows_the_interval_of_the_paired_difference(summary_of, objectives, verdict):
     (row,) = summary_of(results_of(best_fit=[0.2, 0.5], mine=objectives))
-    assert row["verdict"] == verdict
+    assert row["vs. heuristic"] == verdict
 
 
 def test_the_users_agents_are_not_compared_with_each_other(summary_of):
     rows = summary_of(results_of(mine=[0.2], mine_sampled=[0.1], annealing=[0.3]))
 
     assert [row["agent"] for row in rows] == ["mine_sampled", "mine"]
-    assert [row["compared with"] for row in rows] == ["annealing 0.3000"] * 2
+    assert [row["reference"] for row in rows] == ["0.3000"] * 2
 
 
 def test_a_method_with_a_warning_neither_wins_nor_is_the_one_to_beat(summary_of):
@@ -258,15 +257,14 @@ def test_a_method_with_a_warning_neither_wins_nor_is_the_one_to_beat(summary_of)
     (row,) = summary_of(replace(results, warnings=dict.fromkeys(["mine", "best_fit"], "READS THE FUTURE")))
 
     assert row["agent"] == "mine (READS THE FUTURE)"
-    assert row["compared with"] == "greedy 0.3000"
-    assert row["verdict"] == "–"
+    assert row["reference"] == "0.3000"
+    assert "vs. reference" not in row
 
 
 @pytest.mark.parametrize("others", [{}, {"oracle_x": [0.05]}])
 def test_an_agent_without_baselines_gets_no_verdict(summary_of, others):
     (row,) = summary_of(results_of(mine=[0.1], **others))
-    assert row["best heuristic"] == "–"
-    assert row["verdict"] == "–"
+    assert list(row) == ["problem", "objective", "yours"]
 
 
 def test_without_an_agent_the_summary_shows_the_best_method_beside_the_reference(summary_of):
@@ -274,7 +272,13 @@ def test_without_an_agent_the_summary_shows_the_best_method_beside_the_reference
     (row,) = summary_of(results, reference="greedy")
 
     assert row["agent"] == "annealing"
-    assert row["compared with"] == "greedy 0.4000"
+    assert row["reference"] == "0.4000"
+
+
+def test_each_problem_has_a_sentence_with_its_verdict(tmp_path):
+    html = render_report([SavedEvaluation(results_of(best_fit=[0.2, 0.5], mine=[0.1, 0.401]), tmp_path)])
+
+    assert "Your agent mine beats best_fit: its fragment rate is 0.2505 against 0.3500 (28.4% ± 1.8 better" in html
 
 
 # In a browser

@@ -20,7 +20,7 @@ from allocenv.evaluation.suite.tasks import TASKS, VERSION, choose_tasks
 from allocenv.problems.registry import REGISTRY, make_problem, scale_methods
 from allocenv.utils.hashing import checksum
 
-SCALE_BY_VERSION = {6: "fedb6ef9baff912c"}
+SCALE_BY_VERSION = {7: "b1146dacc1164b62"}
 COLLAPSE = 0.25  # of the score; healthy seeds lie within 0.15 of their median
 
 EACH_TASK = pytest.mark.parametrize("task", TASKS, ids=lambda task: task.name)
@@ -120,7 +120,7 @@ def test_the_leaderboard_is_of_these_tasks_and_anchors(leaderboard):
     assert set(leaderboard.scores()) == set(leaderboard.algorithms) >= {"random", "maskable_ppo", "two_stage"}
 
     for record in leaderboard.records:
-        assert record.higher_is_better == (record.task in ("task", "budget"))
+        assert record.higher_is_better == (record.task in ("task", "task-members", "budget"))
         for track, score in record.scores.items():
             cost = -record.objectives[track] if record.higher_is_better else record.objectives[track]
             assert record.instance_costs(track).mean() == pytest.approx(cost)
@@ -162,7 +162,7 @@ def test_the_linear_entry_trains_as_two_stage_does(task):
 def test_the_anchors_are_those_of_every_other_table(task):
     problem = make_problem(task.problem, **task.test_sets[SYNTHETIC].params)
 
-    naive, (rule, *other_rules) = scale_methods(problem)
+    naive, (rule, *other_rules) = scale_methods(problem, with_rivals=False)
 
     assert (naive, rule) == (task.naive, task.rule)
     for other_rule in other_rules:  # elsewhere, the best of the rules scores 1

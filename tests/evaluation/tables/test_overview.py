@@ -18,8 +18,7 @@ def results_of(problem, **costs_by_method):
         for method, costs in costs_by_method.items()
         for index, cost in enumerate(costs)
     ]
-    details = {"has_more_instances": True}
-    return Results(problem, "test", "cost", rows, KINDS, naive="greedy", rules=("rule",), details=details)
+    return Results(problem, "test", "cost", rows, KINDS, naive="greedy", rules=("rule",))
 
 
 def together(*evaluations):
@@ -39,25 +38,24 @@ TASK = replace(
 def test_each_agent_has_a_row_and_the_legend_and_the_advice_come_once():
     header, _, *lines = lines_of(together(VM, TASK))
 
-    assert header == "problem best heuristic agent objective score verdict n"
+    assert header == "problem objective naive heuristic yours vs. heuristic"
     assert lines == [
-        "vm rule 2.000 mine 1.000 ↓ – 50.0 % ± 6.4 better 2",
-        "task rule 4.000 mine 3.000 ↑ – no clear difference 2",
-        "Score: 0 is the naive method, and 1 the best heuristic. ± is half the 95 % interval.",
-        "The objectives, where ↓ means that lower is better: cost (vm); value (task).",
+        "vm cost ↓ 4.000 2.000 1.000 50.0% ± 6.4 better",
+        "task value ↑ 1.000 4.000 3.000 25.0% ± 317.7 undecided",
+        "",
+        "Test instances per problem: 2. Arrows point towards better values. ± is the 95% confidence interval.",
+        "Heuristics: rule (vm), rule (task).",
         "vm: Use mine: it is 50.0% better than the heuristic rule.",
         "task: Use the heuristic rule: your agent is 25.0% worse on average.",
-        "More instances may show a difference: evaluate with --limit 10, or limit=10 in Python.",
     ]
 
 
-def test_the_pretrained_agent_follows_the_users_and_both_have_a_score():
+def test_the_pretrained_agent_has_a_column_beside_the_users():
     results = results_of("vm", greedy=6 * [4], rule=6 * [2], mine=6 * [2.0006], two_stage=6 * [1])
 
-    _, _, mine, pretrained, legend, *_ = lines_of(together(replace(results, origin="synthetic data")))
+    _, _, mine, _, legend, *_ = lines_of(together(replace(results, origin="synthetic data")))
 
-    assert mine == "vm rule 2.000 mine 2.001 ↓ 0.9997 0.03 % ± 0.00 worse 6"
-    assert pretrained == "vm rule 2.000 pretrained two_stage 1.000 ↓ 1.50 50.0 % ± 0.0 better 6"
+    assert mine == "vm cost ↓ 4.000 2.000 2.001 0.03% ± 0.00 worse 50.0% better"
     assert "synthetic data" in legend
 
 
@@ -73,13 +71,17 @@ def test_markdown_and_pandas_have_the_same_rows():
 
     assert (task.reference_objective, task.objective) == (4, 3)
     assert task.percent_low < task.percent == pytest.approx(-25)
-    assert "| task | rule 4.000 | mine | 3.000 ↑ | – | no clear difference | 2 |" in (together(VM, TASK).to_markdown())
+    assert "| task | value ↑ | 1.000 | 4.000 | 3.000 | 25.0% ± 317.7 undecided |" in (together(VM, TASK).to_markdown())
 
 
 def test_a_problem_shows_its_parameters_only_if_it_has_several_settings():
     evaluations = together(VM, replace(VM, name_ending="-n_pms=20"), replace(TASK, name_ending="-n_tasks=5"))
 
-    assert [line.split()[0] for line in lines_of(evaluations) if " mine " in line] == ["vm", "vm-n_pms=20", "task"]
+    assert [line.split()[0] for line in lines_of(evaluations) if "↓" in line or "↑" in line] == [
+        "vm",
+        "vm-n_pms=20",
+        "task",
+    ]
 
 
 def test_without_an_agent_of_the_user_the_row_is_the_pretrained_one():
@@ -98,7 +100,7 @@ def test_an_invalid_plan_has_no_objective_and_its_warning_names_the_problem():
     lines = lines_of(together(replace(VM, rows=rows), TASK))
 
     assert lines[0] == "vm | Warning: mine: ILLEGAL on 2 of 2 instances."
-    assert "vm rule 2.000 mine (ILLEGAL) invalid ↓ – – 2" in lines
+    assert "vm cost ↓ 4.000 2.000 mine (ILLEGAL) invalid –" in lines
 
 
 def test_only_the_cautions_are_kept_of_a_problems_notes():

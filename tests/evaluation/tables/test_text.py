@@ -182,7 +182,7 @@ def test_every_method_is_compared_with_the_best_rule():
         "greedy": "worse",
     }
     assert "mine yours 1.12 ± 0.31 5.500 -0.500 ± 1.242 undecided 0.25" in words_of(SCORED)
-    assert "Undecided: with 3 instances, a difference to rule may be chance." in markdown_table(SCORED)
+    assert "Undecided means that the difference to rule is not significant." in markdown_table(SCORED)
 
 
 def test_another_reference_leaves_the_scores_as_they_are():
@@ -192,7 +192,7 @@ def test_another_reference_leaves_the_scores_as_they_are():
 @pytest.mark.parametrize(
     ("results", "sentence"),
     [
-        (results_by_instance(rule=[1, 5], other_rule=[6, 6], greedy=[4, 4]), "No score: with 2 instances, rule is not"),
+        (results_by_instance(rule=[1, 5], other_rule=[6, 6], greedy=[4, 4]), "the lead of rule over greedy is not"),
         (results_by_instance(rule=[1, 1.1], greedy=[4, 4]), "For a score, add other_rule to --against."),
     ],
 )
@@ -301,7 +301,7 @@ def test_the_markdown_table_is_followed_by_the_command_that_reproduces_it():
     assert greedy == "| greedy | heuristic | 0.3500 ± 0.6353 | +0.1000 ± 1.2706 | undecided | 0.25 |  |"
 
     assert footer.startswith("`allocenv evaluate vm`; test; 2 instances; fragment rate, lower is better; 2 x some")
-    assert "half the 95 % interval (Student's t) over instances." in footer
+    assert "the 95% confidence interval (Student's t) over instances." in footer
     assert empty_line == end == ""
 
 
@@ -377,17 +377,16 @@ def test_a_rule_that_its_limit_has_stopped_is_marked_but_a_search_is_not():
 
     assert results.to_pandas().out_of_time.to_dict() == {"pop": True, "annealing": False, "mine_sampled": False}
     assert "pop (out of time)" in words_of(results)
-    assert "Searches get fixed work, which takes our reference machine 0.5 s." in markdown_table(results)
+    assert "a fixed amount of work, which takes 0.5 s on our reference machine." in markdown_table(results)
 
 
 def test_the_terminal_has_only_the_legend_the_notes_that_matter_and_the_advice():
-    details = {"notes": ["Read this."], BACKGROUND: ["A detail."], "reused": ["greedy"], "has_more_instances": True}
+    details = {"notes": ["Read this."], BACKGROUND: ["A detail."], "reused": ["greedy"]}
     results = replace(SCORED, details=details, checkpoints={"mine": (CheckpointInfo(True, 9, 9, 9),)})
 
     assert str(results).rpartition("\n\n")[2].splitlines() == [
-        "Score: 0 is greedy, and 1 is the best heuristic, rule. ± is half the 95 % interval. Read this.",
+        "Score: 0 is greedy, and 1 is the best heuristic, rule. ± is the 95% confidence interval. Read this.",
         "Use the heuristic rule, which is simpler: your agent is 8.3% better, but that is not significant.",
-        "More instances may show a difference: evaluate with --limit 15, or limit=15 in Python.",
     ]
     assert all(note in markdown_table(results) for note in ("Read this.", "A detail.", "are reused", "checkpoint"))
 

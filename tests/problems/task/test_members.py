@@ -2,8 +2,10 @@
 
 from dataclasses import replace
 
+import gymnasium as gym
 import numpy as np
 import pytest
+from gymnasium.utils.env_checker import check_env
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
@@ -221,3 +223,14 @@ def test_greedy_forms_its_own_teams_and_linear_cma_gets_proposals():
 
 def test_the_form_has_a_name_of_its_own():
     assert allocenv.make_problem("task/members") == TaskAllocation(action="member")
+
+
+def test_the_environment_passes_the_checks_of_gymnasium_with_its_graph():
+    env = gym.make("allocenv/TaskMembers-v0", n_entities=12, n_tasks=4, graph=True)
+
+    check_env(env.unwrapped, skip_render_check=True)
+
+
+@pytest.mark.slow
+def test_the_masks_the_graph_and_the_hidden_tasks_pass_our_own_checks():
+    allocenv.check_problem(TaskAllocation(n_entities=20, n_tasks=12, action="member"), episodes=4)

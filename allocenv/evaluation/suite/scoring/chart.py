@@ -39,7 +39,7 @@ def plot_results(results: BenchmarkScores) -> Figure:
 
     figure = Figure(figsize=(10.5, 5.6), layout="constrained")
     charts = figure.subplot_mosaic([["tasks", "means"], ["tasks", "profiles"]])
-    figure.suptitle(f"{title(results, SYNTHETIC)}: 0 is the naive method, and 1 the best heuristic", fontsize=11)
+    figure.suptitle(f"{title(results, SYNTHETIC)}: 0 = naive baseline, 1 = the task's reference", fontsize=11)
 
     learners = [record for record in results.records if record.algorithm_key != RANDOM]
     worst_score = min((record.scores.get(SYNTHETIC, 0.0) for record in learners), default=0.0)
@@ -142,7 +142,7 @@ def _plot_means(axes: Axes, results: BenchmarkScores, styles: Styles) -> None:
 
     axes.set_yticks(range(len(algorithms)), [chart_text(algorithm) for algorithm in algorithms])
     axes.set_ylim(max(len(algorithms), 1) - 0.5, -0.5)
-    axes.set_title("mean of the scores cut at 0 (line: 95 % interval)", fontsize=9)
+    axes.set_title("mean score, floored at 0 (line: 95% CI)", fontsize=9)
 
 
 def _plot_profiles(axes: Axes, results: BenchmarkScores, styles: Styles) -> None:

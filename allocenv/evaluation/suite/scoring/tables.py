@@ -24,7 +24,7 @@ MIN_COLUMN_WIDTH = 6
 COLUMN_GAP = 3
 
 SHORT_LEGEND = (
-    "On each task, the naive method scores 0 and the best heuristic 1.",
+    "On each task, the naive baseline scores 0 and the reference 1; --list names both.",
     "Intervals are too narrow with three seeds or fewer. table.md explains the columns.",
 )
 
@@ -120,7 +120,7 @@ def ranking_grid(results: BenchmarkScores, track: str = SYNTHETIC) -> Grid:
         )
 
     comparison = [f"P(beats {reference})"] if has_rivals else []
-    return Grid(["algorithm", "seeds", "mean (95 %)", "IQM", "worst task", *comparison, "CPU minutes"], rows)
+    return Grid(["algorithm", "seeds", "mean (95% CI)", "IQM", "worst task", *comparison, "CPU minutes"], rows)
 
 
 def objectives_grid(results: BenchmarkScores, algorithm: str | None = None) -> Grid | None:
@@ -157,8 +157,9 @@ def objectives_grid(results: BenchmarkScores, algorithm: str | None = None) -> G
 
 def _legend(results: BenchmarkScores) -> list[str]:
     lines = [
-        "On each task, the naive method scores 0 and the best heuristic 1, which may be a trained linear policy.",
-        "The column heuristic has no trained policy. Search is the best method that we",
+        "On each task, the naive baseline scores 0 and the reference 1.",
+        "The reference is a heuristic or a tuned linear policy; `allocenv benchmark --list` names it.",
+        "The column heuristic is our best handwritten rule. Search is the best method that we",
         "know without the future, and an oracle sees the future, so no agent can be expected to reach it.",
         "The ranking is by the mean of all scores, where those below 0 count as 0. IQM, the interquartile",
         "mean, is that of their middle half. P(beats X) is the chance of a higher score than X on a random",

@@ -12,10 +12,10 @@ VERSION = 2  # incremented whenever the content of a set changes
 
 #: The description of each set, for `allocenv list budget`.
 INSTANCE_SETS = {
-    TEST: f"{INSTANCES_PER_SET} synthetic pools; with a `source`, pools from the held-out half of its prompts",
+    TEST: f"{INSTANCES_PER_SET} synthetic pools of prompts; with a `source`, they come from its held-out half",
     VALIDATION: f"{INSTANCES_PER_SET} others, for tuning; with a `source`, from the half for training",
-    "boinf": "pools from the recorded samples of six reasoning models on AIME, GPQA and MATH-500, with real lengths",
-    "grpo": "pools from a real GRPO run, whose success rates drift; it has no lengths, so tokens are rollouts",
+    "boinf": "prompts with the recorded samples of six reasoning models on AIME, GPQA and MATH-500, with real lengths",
+    "grpo": "prompts from a real GRPO run, whose success rates drift; it has no lengths, so tokens are rollouts",
 }
 
 

@@ -62,7 +62,7 @@ def match_columns(source: str, line: int, columns: list[str], overrides: Mapping
     named_columns = [column for field, column in overrides.items() if field != "reward" or not reward_terms]
     for column in (*named_columns, *reward_terms):
         if column not in columns:
-            expected = f"{column}, which --columns names (a run keeps that of its training, unless you give another)"
+            expected = f"{column}, which --columns names (a run keeps its own columns, unless you give others)"
             raise InputError(source, location, ", ".join(columns), expected)
 
     # Of the other outcome fields, only those that complete the user's are matched by name.

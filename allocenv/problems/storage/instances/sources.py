@@ -1,6 +1,5 @@
 """Looking up a trace by name: a file, a real trace from the data folder, or a synthetic trace."""
 
-import logging
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -15,6 +14,7 @@ from allocenv.problems.storage.instances.phased import generate_phased
 from allocenv.problems.storage.instances.workloads import PRESETS
 from allocenv.problems.storage.instances.workstation import generate_workstation
 from allocenv.problems.storage.simulator.trace import Trace
+from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import UserError, one_line
 from allocenv.utils.files.paths import data_file
 
@@ -34,8 +34,6 @@ GROUP_DESCRIPTIONS = {
 TRACES_PER_GROUP = 48
 
 NAMED = "named"  # the format of a built-in trace
-
-_log = logging.getLogger(__name__)
 
 
 def known_traces() -> dict[str, str]:
@@ -97,7 +95,7 @@ class TraceOptions:
 
         result = self.read()
         if result.n_skipped:
-            _log.warning("%s", _describe_skipped(result))
+            warn_once(_describe_skipped(result))
         return (result.trace,)
 
     def read(self) -> "ReadResult":

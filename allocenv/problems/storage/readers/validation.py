@@ -184,7 +184,9 @@ def _check_ranges(requests: RawRequests, units: Units) -> Iterator[_Check]:
         min_time = max(median - max_distance, 0)
         max_time = min(median + max_distance, MAX_INT64)
         is_outlier = (time < min_time) | (time > max_time)
-        yield _Check(units.time_name, time, is_outlier, f"{min_time} to {max_time}, within ten years of the median")
+        way_out = "if the clock was set during the recording, skip those lines with --skip-bad or --set skip_bad=true"
+        expected = f"{min_time} to {max_time}, within ten years of the median ({way_out})"
+        yield _Check(units.time_name, time, is_outlier, expected)
 
     size = requests.size
     max_size = MAX_REQUEST_BYTES // units.size_bytes

@@ -93,6 +93,15 @@ DEVICES = {
     "L": Device("L", 100, 100, 19.5, 19.5, seek_us=8500, track_us=1000, rotation_us=4200),  # ST1000DM010
 }
 
+KINDS = {"H": "an Optane SSD", "M": "a SATA SSD", "L_SSD": "a slow SSD", "L": "a hard disk"}
+
+
+def describe_device(device: Device) -> str:
+    """Return a device in words, such as `an Optane SSD (H)`."""
+    return (
+        f"{KINDS[device.name]} ({device.name})" if DEVICES.get(device.name) == device else f"the device {device.name}"
+    )
+
 
 @by_address
 class Timing(NamedTuple):

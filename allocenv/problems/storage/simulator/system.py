@@ -9,7 +9,13 @@ import numpy as np
 
 from allocenv.core import LongArray
 from allocenv.jit import by_address
-from allocenv.problems.storage.simulator.devices import Device, Timing, find_devices, validate_device_count
+from allocenv.problems.storage.simulator.devices import (
+    Device,
+    Timing,
+    describe_device,
+    find_devices,
+    validate_device_count,
+)
 from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from allocenv.utils.errors import UserError
 
@@ -133,16 +139,17 @@ class System:
 
     @property
     def description(self) -> str:
-        """The devices, capacities and settings in one line, such as `H 10 %, M, moves charged, closed loop`."""
-        phrases = []
+        """The devices and settings in words, such as `An Optane SSD (H) holds 10% of the data, in front of ...`."""
+        holders = []
         for device, capacity in zip(self.devices[:-1], self.shares, strict=True):
-            capacity_text = f"{100 * capacity:g} %" if _is_fraction(capacity) else f"{capacity / 1e9:.4g} GB"
-            phrases.append(f"{device.name} {capacity_text}")
+            amount = f"{100 * capacity:g}% of the data" if _is_fraction(capacity) else f"{capacity / 1e9:.4g} GB"
+            holders.append(f"{describe_device(device)} holds {amount}")
 
-        phrases += [self.devices[-1].name, f"moves {self.accounting}", f"{self.loop} loop"]
+        text = f"{' and '.join(holders)}, in front of {describe_device(self.devices[-1])}"
+        text += f"; moves {self.accounting}, {self.loop} loop"
         if self.wear_price > 0:
-            phrases.append(f"{self.wear_price:g} µs per KiB written to {self.devices[0].name}")
-        return ", ".join(phrases)
+            text += f", {self.wear_price:g} µs of wear per KiB written to the fast device"
+        return text[0].upper() + text[1:]
 
     def describe_seeks(self, trace: Trace) -> str:
         """Return a sentence for each disk that says how far it seeks on this trace."""

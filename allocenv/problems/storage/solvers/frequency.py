@@ -37,7 +37,7 @@ class Settings(NamedTuple):
     threshold: float  # the minimum frequency while the fastest device still has room
 
 
-# Tuned on the `validation` traces: `python -m benchmarks.tuning.compiled_system storage`.
+# Tuned on the `validation` traces: `python -m benchmarks.tuning.rules storage`.
 TUNED_SETTINGS = Settings(half_life=8.0, margin=3.0, threshold=2.5)
 
 

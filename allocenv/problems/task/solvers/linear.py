@@ -50,7 +50,7 @@ def pretrained_weights() -> Array:
 class TunedPatience(NamedTuple):
     """A rule that sends a team if its cost is less than (1 + tolerance) times the task's cover cost.
 
-    The defaults were tuned on other instances of the `rbf` preset: `python -m benchmarks.tuning.model_params task`.
+    The defaults were tuned on other instances of the `rbf` preset: `python -m benchmarks.tuning.rules task`.
     """
 
     tolerance: float = 0.3

@@ -1,7 +1,7 @@
 """The steps of a round, in which a team is built for each open task.
 
-A round starts with `begin_round` and `prices.round_prices`. Then `offer_team` and `reserve_team` alternate until there
-are no more teams to send.
+A round starts with `begin_round` and `prices.round_prices`. Then `prepare_team` and `reserve_team` alternate
+until there are no more teams to send.
 """
 
 import numpy as np

@@ -153,7 +153,7 @@ class Cluster:
     # Used only by the planner
     overloads: tuple[Overload, ...] = field(default=(), compare=False)
     hard_rules: tuple[PlacementRule, ...] = field(default=(), compare=False)  # includes every violated rule
-    spreads: tuple[PlacementRule, ...] = field(default=(), compare=False)  # checked move by move: `plan/repair.py`
+    spreads: tuple[PlacementRule, ...] = field(default=(), compare=False)  # the planner checks them move by move
     replicas: tuple[tuple[str, ...], ...] = field(default=(), compare=False)  # VMs to keep on at least two machines
     gpu_models: Mapping[str, str] = field(default_factory=dict, compare=False)  # machine id -> the model that VMs keep
     gangs: tuple[Gang, ...] = field(default=(), compare=False)

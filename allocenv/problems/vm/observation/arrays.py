@@ -180,13 +180,13 @@ class FeatureCache(NamedTuple):
         return bool(self.slots.shape[2] == N_PLAIN_SLOT_FEATURES)
 
 
-def chunk_unit_of(objective: CompiledObjective) -> ChunkUnit:
+def chunk_unit_of(weights: CompiledObjective) -> ChunkUnit:
     """Return the chunk of the objective's first term."""
     return ChunkUnit(
-        chunk=int(objective.term_chunk[0]),
-        n_cells=1 if objective.term_nodes[0] == ON_HOST else objective.n_cells,
-        resource=int(objective.term_resource[0]),
-        stride=max(objective.n_cell_resources, 1),
+        chunk=int(weights.term_chunk[0]),
+        n_cells=1 if weights.term_nodes[0] == ON_HOST else weights.n_cells,
+        resource=int(weights.term_resource[0]),
+        stride=max(weights.n_cell_resources, 1),
     )
 
 
@@ -223,7 +223,7 @@ def reset_cache(cache: FeatureCache, row: int, cluster: Cluster) -> None:
 
 
 def observe(
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     chunk_unit: ChunkUnit,
     state: State,
     cache: FeatureCache,
@@ -233,13 +233,13 @@ def observe(
 ) -> None:
     """Write the observation of the rows `lo` to `hi - 1` into `out`, which starts as `Observation.zeros`."""
     write = _observe_plain if cache.is_plain else _observe
-    write(objective, chunk_unit, state, cache, out, lo, hi)
+    write(weights, chunk_unit, state, cache, out, lo, hi)
     out.slots[lo:hi] = cache.slots[lo:hi]
     out.bins[lo:hi] = cache.bins[lo:hi]
 
 
 def placement_features(
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     chunk_unit: ChunkUnit,
     state: State,
     cache: FeatureCache,
@@ -256,25 +256,25 @@ def placement_features(
         return
 
     if state.changed[lo:hi].any():
-        _refresh_cache(objective, chunk_unit, state, cache, lo, hi)
-    _describe_placements(objective, chunk_unit, state, cache.outlook, slots, out, lo, hi)
+        _refresh_cache(weights, chunk_unit, state, cache, lo, hi)
+    _describe_placements(weights, chunk_unit, state, cache.outlook, slots, out, lo, hi)
 
 
 def masks_and_contexts(
-    objective: CompiledObjective, chunk_unit: ChunkUnit, state: State, cache: FeatureCache, n_rows: int
+    weights: CompiledObjective, chunk_unit: ChunkUnit, state: State, cache: FeatureCache, n_rows: int
 ) -> tuple[BoolArray, FloatArray]:
     """Update the cache of the first rows. Return their shortlists, [n_rows, M + 1], and their contexts, [n_rows, C]."""
-    obs = _refresh_cache(objective, chunk_unit, state, cache, 0, n_rows)
+    obs = _refresh_cache(weights, chunk_unit, state, cache, 0, n_rows)
     return obs.slot_mask[:n_rows], obs.context[:n_rows]
 
 
-def check(objective: CompiledObjective, chunk_unit: ChunkUnit, state: State, cache: FeatureCache, row: int) -> None:
+def check(weights: CompiledObjective, chunk_unit: ChunkUnit, state: State, cache: FeatureCache, row: int) -> None:
     """Raise ValueError if the row's cached features differ from those computed from scratch."""
-    _refresh_cache(objective, chunk_unit, state, cache, row, row + 1)
+    _refresh_cache(weights, chunk_unit, state, cache, row, row + 1)
 
     state_copy, rebuilt = deepcopy((state, cache))
     state_copy.changed[row] = True
-    _refresh_cache(objective, chunk_unit, state_copy, rebuilt, row, row + 1)
+    _refresh_cache(weights, chunk_unit, state_copy, rebuilt, row, row + 1)
 
     for (name, actual), (_, expected) in zip(named_arrays(cache), named_arrays(rebuilt), strict=True):
         is_scratch = name in ("outlook.partners", "outlook.saved_used")
@@ -283,19 +283,19 @@ def check(objective: CompiledObjective, chunk_unit: ChunkUnit, state: State, cac
 
 
 def _refresh_cache(
-    objective: CompiledObjective, chunk_unit: ChunkUnit, state: State, cache: FeatureCache, lo: int, hi: int
+    weights: CompiledObjective, chunk_unit: ChunkUnit, state: State, cache: FeatureCache, lo: int, hi: int
 ) -> Observation:
     """Observe without `slots` and `bins`, which the cache has. A kernel of its own would take seconds to compile."""
     n_rows, n_vms = state.movable.shape
     obs = Observation.zeros(n_rows, Sizes(n_vms + 1, 0, 0, 0, 0, len(CONTEXT_FEATURES)))
     write = _observe_plain if cache.is_plain else _observe
-    write(objective, chunk_unit, state, cache, obs, lo, hi)
+    write(weights, chunk_unit, state, cache, obs, lo, hi)
     return obs
 
 
 @kernel
 def _observe(
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     chunk_unit: ChunkUnit,
     state: State,
     cache: FeatureCache,
@@ -305,21 +305,21 @@ def _observe(
 ) -> None:
     """Update the cache, and write all of the observation except `slots` and `bins`."""
     for row in range(lo, hi):
-        update_outlook(objective, state, cache.outlook, row)
-        _describe_changed(chunk_unit, objective.move_price, state, cache.slots, cache.bins, cache.remainder, row)
+        update_outlook(weights, state, cache.outlook, row)
+        _describe_changed(chunk_unit, weights.move_price, state, cache.slots, cache.bins, cache.remainder, row)
         _describe_gains(cache.outlook, row, cache.slots[row, : state.alloc.n_items[row]])
         _describe_fits(
             chunk_unit, state.alloc, state.active, cache.remainder, cache.n_exact_fits[row], row, cache.slots[row]
         )
         _describe_scarcity(chunk_unit, cache.remainder[row], state.steps_left[row], cache.slots[row])
-        _describe_cluster(chunk_unit, objective.goal, state, cache.remainder, row, out.context[row])
+        _describe_cluster(chunk_unit, weights.goal, state, cache.remainder, row, out.context[row])
         _describe_holders(state.alloc, row, out.slot_bin[row])
-        write_shortlist(objective, state, cache.outlook, row, out.slot_mask[row])
+        write_shortlist(weights, state, cache.outlook, row, out.slot_mask[row])
 
 
 @kernel
 def _observe_plain(
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     chunk_unit: ChunkUnit,
     state: State,
     cache: FeatureCache,
@@ -329,8 +329,8 @@ def _observe_plain(
 ) -> None:
     """Do what `_observe` does for the plain observation. As a kernel of its own, it compiles no look-ahead."""
     for row in range(lo, hi):
-        _describe_changed(chunk_unit, objective.move_price, state, cache.slots, cache.bins, cache.remainder, row)
-        _describe_cluster(chunk_unit, objective.goal, state, cache.remainder, row, out.context[row])
+        _describe_changed(chunk_unit, weights.move_price, state, cache.slots, cache.bins, cache.remainder, row)
+        _describe_cluster(chunk_unit, weights.goal, state, cache.remainder, row, out.context[row])
         _describe_holders(state.alloc, row, out.slot_bin[row])
         write_plain_shortlist(state, row, out.slot_mask[row])
 
@@ -582,7 +582,7 @@ def _describe_cluster(
 
 @kernel
 def _describe_placements(
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     chunk_unit: ChunkUnit,
     state: State,
     outlook: Outlook,
@@ -607,13 +607,13 @@ def _describe_placements(
             for variant in range(alloc.n_variants[row, shape]):
                 if not is_legal(state, row, vm, pm, variant):
                     continue
-                gain = value_after(objective, state, row, pm, shape, leaving, variant) - outlook.value[row, pm]
+                gain = value_after(weights, state, row, pm, shape, leaving, variant) - outlook.value[row, pm]
                 total_gain = gain if is_source else gain + outlook.leave_gain[row, vm]
 
                 features = out[row, pm * max_variants + variant]
                 features[TARGET_GAIN] = _scale_gain(total_gain - outlook.leave_gain[row, vm])
                 features[TOTAL_GAIN] = _scale_gain(total_gain)
-                _describe_rivals(objective, state, outlook, row, vm, pm, variant, features)
+                _describe_rivals(weights, state, outlook, row, vm, pm, variant, features)
                 describe_target(chunk_unit, alloc, row, shape, leaving, pm, variant, features)
 
 
@@ -641,7 +641,7 @@ def _describe_plain_placements(
 
 @kernel
 def _describe_rivals(
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     state: State,
     outlook: Outlook,
     row: int,
@@ -661,7 +661,7 @@ def _describe_rivals(
         if (
             other != vm
             and not has_migrated(state, row, other)
-            and shares_cell(objective, alloc, row, other, shape, variant)
+            and shares_cell(weights, alloc, row, other, shape, variant)
         ):
             bundle_gain = max(bundle_gain, outlook.bundle_gain[row, other])
             offer = max(offer, outlook.offer[row, other])

@@ -109,16 +109,16 @@ def reset_outlook(outlook: Outlook, row: int, cluster: Cluster) -> None:
     outlook.n_kinds[row] = len(kept_labels)
 
 
-def update_seconds(objective: CompiledObjective, cluster: Cluster) -> float:
+def update_seconds(weights: CompiledObjective, cluster: Cluster) -> float:
     """Return about how long it takes to make a move and observe its result."""
     vms_per_pm = cluster.n_vms / max(cluster.n_pms, 1)
     seconds_per_cell = vms_per_pm * (SECONDS_PER_PARTNER * vms_per_pm + SECONDS_PER_ARRIVAL * cluster.n_variants.sum())
-    slowdown = FILL_SLOWDOWN if objective.fill_weight else 1.0
+    slowdown = FILL_SLOWDOWN if weights.fill_weight else 1.0
     return float(SECONDS_PER_VM * cluster.n_vms + slowdown * max(cluster.n_cells, 1) * seconds_per_cell)
 
 
 @kernel
-def update_outlook(objective: CompiledObjective, state: State, outlook: Outlook, row: int) -> None:
+def update_outlook(weights: CompiledObjective, state: State, outlook: Outlook, row: int) -> None:
     """Bring the row up to date after the machines in `state.changed` have changed.
 
     Hypothetical departures are made in `state.alloc`, and undone before this returns.
@@ -127,12 +127,12 @@ def update_outlook(objective: CompiledObjective, state: State, outlook: Outlook,
 
     for pm in range(alloc.n_bins[row]):
         if state.changed[row, pm]:
-            _examine_machine(objective, state, outlook, row, pm)
+            _examine_machine(weights, state, outlook, row, pm)
     _update_prices(alloc, state.constraints, outlook, row)
 
     for pm in range(alloc.n_bins[row]):
         if state.changed[row, pm] or outlook.is_repriced[row, pm]:
-            _update_bundles(objective, state, outlook, row, pm)
+            _update_bundles(weights, state, outlook, row, pm)
     _update_room_made(state, outlook, row)
 
 
@@ -145,14 +145,12 @@ def has_migrated(state: State, row: int, vm: int) -> bool:
 
 
 @inlined
-def shares_cell(
-    objective: CompiledObjective, alloc: ResourceState, row: int, vm: int, shape: int, variant: int
-) -> bool:
+def shares_cell(weights: CompiledObjective, alloc: ResourceState, row: int, vm: int, shape: int, variant: int) -> bool:
     """Return whether the VM takes a cell that a VM of the shape would take as `variant` on the same machine."""
     own_shape = alloc.shape_of[row, vm]
     own_variant = alloc.variant_of[row, vm]
 
-    for resource in range(objective.n_cells * objective.n_cell_resources):
+    for resource in range(weights.n_cells * weights.n_cell_resources):
         if alloc.demand[row, shape, variant, resource] > 0 and alloc.demand[row, own_shape, own_variant, resource] > 0:
             return True
     return False
@@ -163,40 +161,40 @@ def shares_cell(
 
 @inlined
 def value_after(
-    objective: CompiledObjective, state: State, row: int, pm: int, shape: int, leaving: int, arriving: int
+    weights: CompiledObjective, state: State, row: int, pm: int, shape: int, leaving: int, arriving: int
 ) -> float:
     """Return `machine_value` in units of reward."""
-    value = machine_value(objective, state, row, pm, shape, leaving, arriving) / state.unit[row]
+    value = machine_value(weights, state, row, pm, shape, leaving, arriving) / state.unit[row]
     rounded_value: float = np.rint(value * VALUE_GRID) / VALUE_GRID
     return rounded_value
 
 
 @kernel
-def _examine_machine(objective: CompiledObjective, state: State, outlook: Outlook, row: int, pm: int) -> None:
+def _examine_machine(weights: CompiledObjective, state: State, outlook: Outlook, row: int, pm: int) -> None:
     """Update the gains of arrivals on the machine, and those of its VMs' single moves."""
     alloc = state.alloc
-    value = _find_arrival_gains(objective, state, outlook, row, pm, outlook.arrival_gain[row, :, pm])
+    value = _find_arrival_gains(weights, state, outlook, row, pm, outlook.arrival_gain[row, :, pm])
     outlook.value[row, pm] = value
 
     vm = alloc.first_held[row, pm]
     while vm != NO_ITEM:
         _release(alloc, row, vm, 1)
-        value_without = _find_arrival_gains(objective, state, outlook, row, pm, outlook.vacancy_gain[row, :, vm])
+        value_without = _find_arrival_gains(weights, state, outlook, row, pm, outlook.vacancy_gain[row, :, vm])
         _release(alloc, row, vm, -1)
 
         outlook.leave_gain[row, vm] = value_without - value if state.active[row, pm] else 0.0
-        outlook.switch_gain[row, vm] = _best_switch(objective, state, row, vm) - value
+        outlook.switch_gain[row, vm] = _best_switch(weights, state, row, vm) - value
         vm = alloc.next_held[row, vm]
 
 
 @inlined
 def _find_arrival_gains(
-    objective: CompiledObjective, state: State, outlook: Outlook, row: int, pm: int, out: Array
+    weights: CompiledObjective, state: State, outlook: Outlook, row: int, pm: int, out: Array
 ) -> float:
     """Write the gain of an arrival on the machine for as many kinds as `out` holds, and return the machine's value."""
     alloc = state.alloc
     constraints = state.constraints
-    value = value_after(objective, state, row, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT)
+    value = value_after(weights, state, row, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT)
 
     for kind in range(min(outlook.n_kinds[row], len(out))):
         vm = outlook.example_vm[row, kind]
@@ -205,7 +203,7 @@ def _find_arrival_gains(
 
         # All variants take the same host-level resources, and in a full cluster these rule out most kinds.
         may_fit = constraints.allowed[row, constraints.class_of[row, vm], pm]
-        for resource in range(objective.n_cells * objective.n_cell_resources, alloc.used.shape[1]):
+        for resource in range(weights.n_cells * weights.n_cell_resources, alloc.used.shape[1]):
             free = max(alloc.capacity[row, resource, pm] - alloc.used[row, resource, pm], 0)
             may_fit &= alloc.demand[row, shape, 0, resource] <= free
         if not may_fit:
@@ -213,12 +211,12 @@ def _find_arrival_gains(
 
         for variant in range(alloc.n_variants[row, shape]):
             if has_room(alloc, row, shape, pm, variant):
-                out[kind] = max(out[kind], value_after(objective, state, row, pm, shape, NO_VARIANT, variant) - value)
+                out[kind] = max(out[kind], value_after(weights, state, row, pm, shape, NO_VARIANT, variant) - value)
     return value
 
 
 @kernel
-def _best_switch(objective: CompiledObjective, state: State, row: int, vm: int) -> float:
+def _best_switch(weights: CompiledObjective, state: State, row: int, vm: int) -> float:
     """Return the highest value of the VM's machine with the VM on other cells, or IMPOSSIBLE."""
     alloc = state.alloc
     pm = alloc.bin_of[row, vm]
@@ -229,7 +227,7 @@ def _best_switch(objective: CompiledObjective, state: State, row: int, vm: int) 
     if state.movable[row, vm] and state.constraints.allowed[row, state.constraints.class_of[row, vm], pm]:
         for variant in range(alloc.n_variants[row, shape]):
             if variant != current and fits(alloc, row, vm, pm, variant):
-                best_value = max(best_value, value_after(objective, state, row, pm, shape, current, variant))
+                best_value = max(best_value, value_after(weights, state, row, pm, shape, current, variant))
     return best_value
 
 
@@ -259,28 +257,28 @@ def _update_prices(alloc: ResourceState, constraints: Constraints, outlook: Outl
 
 
 @kernel
-def _update_bundles(objective: CompiledObjective, state: State, outlook: Outlook, row: int, pm: int) -> None:
+def _update_bundles(weights: CompiledObjective, state: State, outlook: Outlook, row: int, pm: int) -> None:
     """Update the bundles of the machine's VMs, and their offers if the machine itself has changed."""
     outlook.is_repriced[row, pm] = False
-    partners = outlook.partners[row, : _list_partners(objective, state, outlook, row, pm)]
+    partners = outlook.partners[row, : _list_partners(weights, state, outlook, row, pm)]
 
     vm = state.alloc.first_held[row, pm]
     while vm != NO_ITEM:
-        gain, size = _best_bundle(objective, state, outlook, row, vm, partners, True)
+        gain, size = _best_bundle(weights, state, outlook, row, vm, partners, True)
         outlook.bundle_gain[row, vm] = gain
         outlook.bundle_size[row, vm] = size
 
         if state.changed[row, pm]:
-            outlook.offer[row, vm], _ = _best_bundle(objective, state, outlook, row, vm, partners, False)
+            outlook.offer[row, vm], _ = _best_bundle(weights, state, outlook, row, vm, partners, False)
         vm = state.alloc.next_held[row, vm]
 
 
 @kernel
-def _list_partners(objective: CompiledObjective, state: State, outlook: Outlook, row: int, pm: int) -> int:
+def _list_partners(weights: CompiledObjective, state: State, outlook: Outlook, row: int, pm: int) -> int:
     """Write the machine's VMs that have yet to migrate into `partners`, largest first, and return their number."""
     alloc = state.alloc
     partners = outlook.partners[row]
-    resource = objective.term_resource[0]
+    resource = weights.term_resource[0]
     n_partners = 0
 
     vm = alloc.first_held[row, pm]
@@ -307,7 +305,7 @@ def _sort_key(alloc: ResourceState, kind_of: IntArray, resource: int, row: int, 
 
 @kernel
 def _best_bundle(
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     state: State,
     outlook: Outlook,
     row: int,
@@ -342,7 +340,7 @@ def _best_bundle(
         for partner in partners:
             if size == MAX_BUNDLE_SIZE:
                 break
-            if partner == vm or shares_cell(objective, alloc, row, partner, shape, variant) != on_same_cell:
+            if partner == vm or shares_cell(weights, alloc, row, partner, shape, variant) != on_same_cell:
                 continue
 
             if with_prices:
@@ -353,11 +351,11 @@ def _best_bundle(
             _release(alloc, row, partner, 1)
             size += 1
 
-            value = value_after(objective, state, row, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT)
+            value = value_after(weights, state, row, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT)
             gain = (value - outlook.value[row, pm] + partner_prices + own_price) / size
             gain_to_beat = max(best_gain, 0.0) + TOLERANCE
             if gain > gain_to_beat:
-                value_if_it_stays = value_after(objective, state, row, pm, shape, NO_VARIANT, variant)
+                value_if_it_stays = value_after(weights, state, row, pm, shape, NO_VARIANT, variant)
                 gain = min(gain, (value - value_if_it_stays + own_price) / size)
             if gain > gain_to_beat:
                 best_gain = gain

@@ -21,14 +21,12 @@ from allocenv.problems.vm.reward.objective import CompiledObjective
 
 
 @kernel
-def write_shortlist(
-    objective: CompiledObjective, state: State, outlook: Outlook, row: int, slot_mask: BoolArray
-) -> None:
+def write_shortlist(weights: CompiledObjective, state: State, outlook: Outlook, row: int, slot_mask: BoolArray) -> None:
     """Write the row's shortlist into `slot_mask`, [M + 1]. The outlook must be up to date."""
-    counts_one_size = counts_one_chunk_size(objective)
+    counts_one_size = counts_one_chunk_size(weights)
 
     for vm in range(state.alloc.n_items[row]):
-        is_whole = counts_one_size and _is_whole_chunks(objective, state.alloc, row, vm)
+        is_whole = counts_one_size and _is_whole_chunks(weights, state.alloc, row, vm)
         is_wasted = has_migrated(state, row, vm) or (is_whole and not _makes_room(outlook, row, vm))
         slot_mask[vm] = not is_wasted and has_legal_move(state, row, vm)
     slot_mask[-1] = True  # the stop slot
@@ -43,17 +41,17 @@ def write_plain_shortlist(state: State, row: int, slot_mask: BoolArray) -> None:
 
 
 @kernel
-def counts_one_chunk_size(objective: CompiledObjective) -> bool:
+def counts_one_chunk_size(weights: CompiledObjective) -> bool:
     """Return whether the objective is a single fragment rate, of chunks that do not span cells."""
-    has_other_parts = objective.empty_weight != 0 or objective.load_weight != 0 or objective.fill_weight != 0
-    return not has_other_parts and objective.term_resource.size == 1 and bool(objective.term_nodes[0] != 2)
+    has_other_parts = weights.empty_weight != 0 or weights.load_weight != 0 or weights.fill_weight != 0
+    return not has_other_parts and weights.term_resource.size == 1 and bool(weights.term_nodes[0] != 2)
 
 
 @inlined
-def _is_whole_chunks(objective: CompiledObjective, alloc: ResourceState, row: int, vm: int) -> bool:
+def _is_whole_chunks(weights: CompiledObjective, alloc: ResourceState, row: int, vm: int) -> bool:
     """Return whether the VM takes one or more whole chunks from each of its cells."""
-    size = alloc.demand[row, alloc.shape_of[row, vm], 0, objective.term_resource[0]]  # variant 0 starts on cell 0
-    is_whole: bool = size > 0 and size % objective.term_chunk[0] == 0
+    size = alloc.demand[row, alloc.shape_of[row, vm], 0, weights.term_resource[0]]  # variant 0 starts on cell 0
+    is_whole: bool = size > 0 and size % weights.term_chunk[0] == 0
     return is_whole
 
 

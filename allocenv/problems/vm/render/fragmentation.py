@@ -82,14 +82,14 @@ class FragmentationView(NamedTuple):
         return _divide_up(self.chunk, MAX_BINS)
 
 
-def view_of_clusters(before: Cluster, objective: CompiledObjective, after: Cluster) -> FragmentationView:
+def view_of_clusters(before: Cluster, weights: CompiledObjective, after: Cluster) -> FragmentationView:
     """Return the view of a cluster and of the same cluster after its migrations."""
     return _make_view(
-        objective, before, before.capacity, before.used, after.used, before.active, count_moved(before, after)
+        weights, before, before.capacity, before.used, after.used, before.active, count_moved(before, after)
     )
 
 
-def view_of_row(objective: CompiledObjective, state: State, row: int, example: Cluster) -> FragmentationView:
+def view_of_row(weights: CompiledObjective, state: State, row: int, example: Cluster) -> FragmentationView:
     """Return the view of a row of a batch, at the start of its episode and now.
 
     Args:
@@ -98,7 +98,7 @@ def view_of_row(objective: CompiledObjective, state: State, row: int, example: C
     alloc = state.alloc
     n_pms = int(alloc.n_bins[row])
     return _make_view(
-        objective,
+        weights,
         example,
         capacity=alloc.capacity[row, :, :n_pms],
         used_before=_used_at_start(state, row)[:, :n_pms],
@@ -114,7 +114,7 @@ def count_moved(before: Cluster, after: Cluster) -> int:
 
 
 def _make_view(
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     example: Cluster,
     capacity: IntArray,
     used_before: LongArray,
@@ -123,11 +123,11 @@ def _make_view(
     n_moves: int,
 ) -> FragmentationView:
     """Return the view of machines with these amounts of all resources: [R, N]."""
-    rows = term_rows(objective, 0)
-    resource = resource_of(example, objective, 0)
-    cells_per_chunk = int(objective.term_nodes[0])
+    rows = term_rows(weights, 0)
+    resource = resource_of(example, weights, 0)
+    cells_per_chunk = int(weights.term_nodes[0])
 
-    if cells_per_chunk == ON_HOST or objective.n_cells == 1:
+    if cells_per_chunk == ON_HOST or weights.n_cells == 1:
         cells_name = "machines"
     elif resource == "gpu":
         cells_name = "GPUs"
@@ -139,7 +139,7 @@ def _make_view(
         after=capacity[rows].astype(np.int64) - used_after[rows],
         has_cell=capacity[rows] > 0,
         active=active,
-        chunk=int(objective.term_chunk[0]),
+        chunk=int(weights.term_chunk[0]),
         cells_per_chunk=cells_per_chunk,
         unit=UNITS.get(resource, 1),
         unit_name=UNIT_NAMES.get(resource, resource),

@@ -286,15 +286,15 @@ def _pending_terms(host_resources: tuple[str, ...]) -> tuple[ChunkTerm, ...]:
     return tuple(sorted(terms, key=lambda term: -term.weight))
 
 
-def term_rows(objective: CompiledObjective, term: int) -> list[int]:
+def term_rows(weights: CompiledObjective, term: int) -> list[int]:
     """Return the rows of the capacity in which a term counts chunks: one per cell, or one for a host-level resource."""
-    n_cells = 1 if objective.term_nodes[term] == ON_HOST else objective.n_cells
-    return [int(objective.term_resource[term]) + cell * objective.n_cell_resources for cell in range(n_cells)]
+    n_cells = 1 if weights.term_nodes[term] == ON_HOST else weights.n_cells
+    return [int(weights.term_resource[term]) + cell * weights.n_cell_resources for cell in range(n_cells)]
 
 
-def resource_of(cluster: Cluster, objective: CompiledObjective, term: int) -> str:
+def resource_of(cluster: Cluster, weights: CompiledObjective, term: int) -> str:
     """Return the name of a term's resource."""
-    return cluster.row_names[int(objective.term_resource[term])]
+    return cluster.row_names[int(weights.term_resource[term])]
 
 
 # The value of the objective in one cluster
@@ -320,48 +320,48 @@ class Coefficients(NamedTuple):
     move_price: float  # the loss per move and unit of the VM's cost
 
 
-def coefficients_of(cluster: Cluster, objective: CompiledObjective) -> Coefficients:
+def coefficients_of(cluster: Cluster, weights: CompiledObjective) -> Coefficients:
     """Return the objective's coefficients. Migrations do not change them, because they preserve the free totals."""
     capacity = cluster.capacity[:, cluster.active]
-    typical = typical_table(cluster) if objective.fill_weight else NO_PODS
-    return coefficients_from(objective, capacity, capacity - cluster.used[:, cluster.active], typical)
+    typical = typical_table(cluster) if weights.fill_weight else NO_PODS
+    return coefficients_from(weights, capacity, capacity - cluster.used[:, cluster.active], typical)
 
 
 def coefficients_from(
-    objective: CompiledObjective, capacity: IntArray | LongArray, free: IntArray | LongArray, typical: LongArray
+    weights: CompiledObjective, capacity: IntArray | LongArray, free: IntArray | LongArray, typical: LongArray
 ) -> Coefficients:
     """Return the objective's coefficients, given the capacity and the free resources of the active machines, [R, n]."""
     n_machines = max(free.shape[1], 1)
-    emptied_value = objective.empty_weight / n_machines
+    emptied_value = weights.empty_weight / n_machines
     base = 0.0
 
-    chunk_value = np.zeros(len(objective.term_resource))
-    for term, weight in enumerate(objective.term_weight):
-        total_free = int(free[term_rows(objective, term)].sum(dtype=np.int64))
+    chunk_value = np.zeros(len(weights.term_resource))
+    for term, weight in enumerate(weights.term_weight):
+        total_free = int(free[term_rows(weights, term)].sum(dtype=np.int64))
         if total_free > 0:
             base += float(weight)
             chunk_value[term] = (
-                weight * int(objective.term_chunk[term]) * max(int(objective.term_nodes[term]), 1) / total_free
+                weight * int(weights.term_chunk[term]) * max(int(weights.term_nodes[term]), 1) / total_free
             )
 
-    load_value = np.zeros(len(objective.load_rows))
-    for i, padded_rows in enumerate(objective.load_rows):
+    load_value = np.zeros(len(weights.load_rows))
+    for i, padded_rows in enumerate(weights.load_rows):
         rows = padded_rows[padded_rows >= 0]
         total_capacity = int(capacity[rows].sum(dtype=np.int64))
         if total_capacity > 0:
             mean_utilisation = 1 - int(free[rows].sum(dtype=np.int64)) / total_capacity
-            base -= objective.load_weight * mean_utilisation**2
-            load_value[i] = objective.load_weight / (LOAD_SCALE * total_capacity)
+            base -= weights.load_weight * mean_utilisation**2
+            load_value[i] = weights.load_weight / (LOAD_SCALE * total_capacity)
 
     n_typical = int(typical[:, N_PODS].sum())
-    free_to_fill = int(objective.fill_scale @ free.sum(axis=1, dtype=np.int64)) if n_typical else 0
+    free_to_fill = int(weights.fill_scale @ free.sum(axis=1, dtype=np.int64)) if n_typical else 0
     fill_value = 0.0
     if free_to_fill > 0:
-        base += objective.fill_weight
-        fill_value = objective.fill_weight / (n_typical * free_to_fill)
+        base += weights.fill_weight
+        fill_value = weights.fill_weight / (n_typical * free_to_fill)
 
-    usable_gpu_value = fill_value * n_typical * objective.fill_unit
-    balancing_value = TYPICAL_MOVE * objective.load_weight * len(load_value) / n_machines
+    usable_gpu_value = fill_value * n_typical * weights.fill_unit
+    balancing_value = TYPICAL_MOVE * weights.load_weight * len(load_value) / n_machines
     unit = max([emptied_value, *chunk_value.tolist(), usable_gpu_value, balancing_value]) or 1.0
 
     return Coefficients(
@@ -376,16 +376,16 @@ def coefficients_from(
         emptied_gain=emptied_value / unit,
         load_loss=load_value / unit,
         fill_gain=fill_value / unit,
-        move_price=objective.move_price,
+        move_price=weights.move_price,
     )
 
 
-def chunks_of(objective: CompiledObjective, free: IntArray | LongArray) -> LongArray:
+def chunks_of(weights: CompiledObjective, free: IntArray | LongArray) -> LongArray:
     """Return how many chunks of each term fit on each machine, [T, n], given their free resources, [R, n]."""
-    n_chunks = np.zeros((len(objective.term_resource), free.shape[1]), np.int64)
+    n_chunks = np.zeros((len(weights.term_resource), free.shape[1]), np.int64)
     for term in range(len(n_chunks)):
-        free_per_cell = free[term_rows(objective, term)]
-        n_chunks[term] = chunks_in(free_per_cell, int(objective.term_chunk[term]), int(objective.term_nodes[term]))
+        free_per_cell = free[term_rows(weights, term)]
+        n_chunks[term] = chunks_in(free_per_cell, int(weights.term_chunk[term]), int(weights.term_nodes[term]))
     return n_chunks
 
 
@@ -404,10 +404,10 @@ def chunks_in(free: IntArray | LongArray, chunk: int, nodes: int) -> LongArray:
     return n_chunks
 
 
-def loads_of(objective: CompiledObjective, capacity: IntArray | LongArray, used: IntArray | LongArray) -> LongArray:
+def loads_of(weights: CompiledObjective, capacity: IntArray | LongArray, used: IntArray | LongArray) -> LongArray:
     """Return the load of each machine in each balanced resource, [L, n]: `LOAD_SCALE * used**2 / capacity`."""
-    loads = np.zeros((len(objective.load_rows), used.shape[1]), np.int64)
-    for i, padded_rows in enumerate(objective.load_rows):
+    loads = np.zeros((len(weights.load_rows), used.shape[1]), np.int64)
+    for i, padded_rows in enumerate(weights.load_rows):
         rows = padded_rows[padded_rows >= 0]
         machine_used = used[rows].sum(axis=0, dtype=np.int64)
         machine_capacity = capacity[rows].sum(axis=0, dtype=np.int64)
@@ -415,9 +415,9 @@ def loads_of(objective: CompiledObjective, capacity: IntArray | LongArray, used:
     return loads
 
 
-def machine_fills(objective: CompiledObjective, typical: LongArray, free: IntArray | LongArray) -> LongArray:
+def machine_fills(weights: CompiledObjective, typical: LongArray, free: IntArray | LongArray) -> LongArray:
     """Return the fill of each machine, [n], given the table of typical pods and the free resources, [R, n]."""
-    return fills_of(typical, free, objective.n_cells, objective.n_cell_resources)
+    return fills_of(typical, free, weights.n_cells, weights.n_cell_resources)
 
 
 def machine_gains(coefficients: Coefficients, n_chunks: LongArray, n_held: IntArray | LongArray) -> Array:
@@ -427,7 +427,7 @@ def machine_gains(coefficients: Coefficients, n_chunks: LongArray, n_held: IntAr
 
 
 def objective_of(
-    cluster: Cluster, objective: CompiledObjective, bin_of: IntArray | None = None, variant_of: IntArray | None = None
+    cluster: Cluster, weights: CompiledObjective, bin_of: IntArray | None = None, variant_of: IntArray | None = None
 ) -> float:
     """Return the objective of a placement, by default the current one. It equals the environment's bit for bit."""
     if bin_of is None or variant_of is None:
@@ -440,13 +440,13 @@ def objective_of(
     capacity = cluster.capacity[:, cluster.active]
     n_held = np.bincount(bin_of, minlength=cluster.n_pms)[cluster.active]
 
-    coefficients = coefficients_of(cluster, objective)
+    coefficients = coefficients_of(cluster, weights)
     return objective_from_totals(
         coefficients,
-        n_chunks=chunks_of(objective, capacity - used).sum(axis=1),
+        n_chunks=chunks_of(weights, capacity - used).sum(axis=1),
         n_emptied=int((n_held == 0).sum()),
-        loads=loads_of(objective, capacity, used).sum(axis=1),
-        fill=int(machine_fills(objective, coefficients.typical, capacity - used).sum()),
+        loads=loads_of(weights, capacity, used).sum(axis=1),
+        fill=int(machine_fills(weights, coefficients.typical, capacity - used).sum()),
     )
 
 

@@ -47,13 +47,13 @@ class ScoredCluster(MutableCluster):
 
         This is the gain of removing the VM, minus the gain that its demand would bring without any remainder.
         """
-        objective = self.compiled_objective
+        weights = self.compiled_objective
         demand = self.cluster.demand[self.cluster.shape_of, np.maximum(self.variant_of, 0)]
 
         proportional_gains = np.zeros(self.cluster.n_vms)
         for term, chunk_gain in enumerate(self.coefficients.chunk_gain):
-            chunk_size = int(objective.term_chunk[term]) * max(int(objective.term_nodes[term]), 1)
-            proportional_gains += chunk_gain * demand[:, term_rows(objective, term)].sum(axis=1) / chunk_size
+            chunk_size = int(weights.term_chunk[term]) * max(int(weights.term_nodes[term]), 1)
+            proportional_gains += chunk_gain * demand[:, term_rows(weights, term)].sum(axis=1) / chunk_size
         return self.leave_gains() - proportional_gains
 
     def entry_gains(self, vm: int) -> Array:
@@ -100,7 +100,7 @@ class ScoredCluster(MutableCluster):
 
 
 def filter_score(
-    cluster: Cluster, objective: CompiledObjective, max_moves: int, seconds: float, rng: np.random.Generator
+    cluster: Cluster, weights: CompiledObjective, max_moves: int, seconds: float, rng: np.random.Generator
 ) -> IntArray:
     """Repeatedly move the VM that causes the most fragments to its best machine.
 
@@ -109,7 +109,7 @@ def filter_score(
     search, it never evaluates the VM and the machine together.
     """
     deadline = clock.tick() + seconds
-    current = ScoredCluster(cluster, objective)
+    current = ScoredCluster(cluster, weights)
 
     moves: list[Move] = []
     while len(moves) < max_moves:
@@ -148,7 +148,7 @@ def _make_first_improving_move(current: ScoredCluster, deadline: float, rng: np.
 
 def vector_packing(
     cluster: Cluster,
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     max_moves: int,
     seconds: float,
     rng: np.random.Generator,
@@ -161,7 +161,7 @@ def vector_packing(
     objective is undone, and the next one breaks ties differently.
     """
     deadline = clock.tick() + seconds
-    current = ScoredCluster(cluster, objective)
+    current = ScoredCluster(cluster, weights)
     has_moved = np.zeros(cluster.n_vms, np.bool_)
 
     n_failures = 0
@@ -171,7 +171,7 @@ def vector_packing(
         has_moved[moved_vms] = True
         n_failures = 0 if moved_vms else n_failures + 1
 
-    return order_moves(cluster, objective, current.bin_of, current.variant_of, max_moves)
+    return order_moves(cluster, weights, current.bin_of, current.variant_of, max_moves)
 
 
 def _repack(current: ScoredCluster, has_moved: BoolArray, n_vms: int, rng: np.random.Generator) -> list[int]:
@@ -222,7 +222,7 @@ def _place_largest_first(current: ScoredCluster, vms: list[int]) -> None:
 
 def pop(
     cluster: Cluster,
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     max_moves: int,
     seconds: float,
     rng: np.random.Generator,
@@ -248,7 +248,7 @@ def pop(
 
         parts_left = n_parts - i
         part_seconds = max(deadline - clock.tick(), 0.0) / parts_left
-        part_objective = _objective_for_part(cluster, part, objective)
+        part_objective = _objective_for_part(cluster, part, weights)
         result = solve_exact(part, part_objective, moves_left // parts_left, part_seconds, workers=1)
         if not result.proven:
             clock.report_cut_off()
@@ -257,20 +257,18 @@ def pop(
         variant_of[vms] = result.variant_of
         moves_left -= int(((result.bin_of != part.bin_of) | (result.variant_of != part.variant_of)).sum())
 
-    return order_moves(cluster, objective, bin_of, variant_of, max_moves)
+    return order_moves(cluster, weights, bin_of, variant_of, max_moves)
 
 
-def _objective_for_part(cluster: Cluster, part: Cluster, objective: CompiledObjective) -> CompiledObjective:
+def _objective_for_part(cluster: Cluster, part: Cluster, weights: CompiledObjective) -> CompiledObjective:
     """Return an objective under which a chunk or an emptied machine is worth as much in the part as in the whole."""
     cluster_free = (cluster.capacity - cluster.used)[:, cluster.active].sum(axis=1, dtype=np.int64)
     part_free = (part.capacity - part.used)[:, part.active].sum(axis=1, dtype=np.int64)
 
     free_fractions = []
-    for term in range(len(objective.term_weight)):
-        rows = term_rows(objective, term)
+    for term in range(len(weights.term_weight)):
+        rows = term_rows(weights, term)
         free_fractions.append(part_free[rows].sum() / max(cluster_free[rows].sum(), 1))
 
-    empty_weight = objective.empty_weight * int(part.active.sum()) / max(int(cluster.active.sum()), 1)
-    return objective._replace(
-        term_weight=objective.term_weight * free_fractions, empty_weight=empty_weight, goal=-np.inf
-    )
+    empty_weight = weights.empty_weight * int(part.active.sum()) / max(int(cluster.active.sum()), 1)
+    return weights._replace(term_weight=weights.term_weight * free_fractions, empty_weight=empty_weight, goal=-np.inf)

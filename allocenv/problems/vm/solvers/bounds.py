@@ -26,32 +26,32 @@ N_UTILISATIONS = 16  # target utilisations tried when bounding the imbalance
 TOLERANCE = 1e-9
 
 
-def lower_bound(cluster: Cluster, objective: CompiledObjective, max_moves: int) -> float:
+def lower_bound(cluster: Cluster, weights: CompiledObjective, max_moves: int) -> float:
     """Return a lower bound on the objective of any plan with at most `max_moves` moves."""
-    coefficients = coefficients_of(cluster, objective)
+    coefficients = coefficients_of(cluster, weights)
     capacity = cluster.capacity[:, cluster.active]
     used = cluster.used[:, cluster.active]
     free = np.maximum(capacity - used, 0)
-    bound = objective_of(cluster, objective)
+    bound = objective_of(cluster, weights)
 
     for term in np.flatnonzero(coefficients.chunk_value).tolist():
-        rows = term_rows(objective, term)
-        chunk = int(objective.term_chunk[term])
+        rows = term_rows(weights, term)
+        chunk = int(weights.term_chunk[term])
         n_now = int((free[rows] // chunk).sum())
         n_if_pooled = int(free[rows].sum()) // chunk
         n_gained = min(_max_chunks_gained(cluster, rows, chunk, max_moves), n_if_pooled - n_now)
 
-        if objective.term_nodes[term] == 2:  # so far, these were halves of chunks
-            n_gained = (n_now + n_gained) // 2 - int(chunks_of(objective, free)[term].sum())
+        if weights.term_nodes[term] == 2:  # so far, these were halves of chunks
+            n_gained = (n_now + n_gained) // 2 - int(chunks_of(weights, free)[term].sum())
         bound -= coefficients.chunk_value[term] * n_gained
 
-    for i, load in enumerate(loads_of(objective, capacity, used).sum(axis=1).tolist()):
-        bound -= coefficients.load_value[i] * max(load - _min_load(cluster, objective.load_rows[i], max_moves), 0)
+    for i, load in enumerate(loads_of(weights, capacity, used).sum(axis=1).tolist()):
+        bound -= coefficients.load_value[i] * max(load - _min_load(cluster, weights.load_rows[i], max_moves), 0)
 
     if coefficients.fill_value:
-        bound -= coefficients.fill_value * _max_fill_gained(cluster, objective, coefficients.typical, max_moves)
+        bound -= coefficients.fill_value * _max_fill_gained(cluster, weights, coefficients.typical, max_moves)
 
-    if objective.empty_weight:
+    if weights.empty_weight:
         bound -= coefficients.emptied_value * _max_emptied(cluster, max_moves)
     return float(bound)
 
@@ -120,24 +120,24 @@ def _min_load(cluster: Cluster, load_rows: IntArray, max_moves: int) -> float:
     return LOAD_SCALE * best_bound - len(capacity)  # the load of each machine is rounded down
 
 
-def _max_fill_gained(cluster: Cluster, objective: CompiledObjective, typical: LongArray, max_moves: int) -> int:
+def _max_fill_gained(cluster: Cluster, weights: CompiledObjective, typical: LongArray, max_moves: int) -> int:
     """Return an upper bound on the fill that the moves can add: the smaller of two.
 
     An arrival never raises a machine's fill. So at most `max_moves` machines gain, and none more than if all its
     movable VMs left. Nor do more pods fit than if all free resources lay on one machine.
     """
     free = (cluster.capacity - cluster.used)[:, cluster.active]
-    fills = machine_fills(objective, typical, free)
+    fills = machine_fills(weights, typical, free)
 
     vms = np.flatnonzero(cluster.can_move)
     released = np.zeros_like(cluster.used)
     np.add.at(released.T, cluster.bin_of[vms], cluster.demand[cluster.shape_of[vms], cluster.variant_of[vms]])
-    gains = machine_fills(objective, typical, free + released[:, cluster.active]) - fills
+    gains = machine_fills(weights, typical, free + released[:, cluster.active]) - fills
     gain_of_sources = np.sort(gains)[::-1][:max_moves].sum()
 
     total_free = _pool_cells(cluster, free).sum(axis=1)
     total_demand = typical[:, DEMAND:].copy()
-    total_demand[:, : objective.n_cell_resources] *= typical[:, N_CELLS, None]
+    total_demand[:, : weights.n_cell_resources] *= typical[:, N_CELLS, None]
     n_if_pooled = np.where(total_demand > 0, total_free // np.maximum(total_demand, 1), total_free.max()).min(axis=1)
     gain_if_pooled = n_if_pooled @ (typical[:, N_PODS] * typical[:, AMOUNT]) - fills.sum()
 

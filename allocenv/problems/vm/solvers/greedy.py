@@ -70,10 +70,10 @@ class Gains(NamedTuple):
     max_enter: Array  # [P]  an upper bound on the gain of entering any machine
 
 
-def greedy(cluster: Cluster, objective: CompiledObjective, max_moves: int) -> SearchResult:
+def greedy(cluster: Cluster, weights: CompiledObjective, max_moves: int) -> SearchResult:
     """Repeat the best legal move until none gains, `max_moves` have been made, or the goal is reached."""
-    layout = build_layout(cluster, objective)
-    moves = greedy_moves(layout, max_moves, objective.goal)
+    layout = build_layout(cluster, weights)
+    moves = greedy_moves(layout, max_moves, weights.goal)
     return result_of(layout, moves)
 
 

@@ -86,24 +86,24 @@ class Layout(NamedTuple):
     base: float
 
 
-def build_layout(cluster: Cluster, objective: CompiledObjective) -> Layout:
+def build_layout(cluster: Cluster, weights: CompiledObjective) -> Layout:
     """Return the layout of the cluster in its current placement.
 
     Raises:
         UserError: a resource of the objective comes in more than MAX_TABLE_SIZE distinct amounts.
     """
-    coefficients = coefficients_of(cluster, objective)
-    divisors = _common_divisors(cluster, objective, coefficients.typical)
+    coefficients = coefficients_of(cluster, weights)
+    divisors = _common_divisors(cluster, weights, coefficients.typical)
     capacity = np.ascontiguousarray((cluster.capacity // divisors[:, None]).T, np.int32)
     free = np.ascontiguousarray(((cluster.capacity - cluster.used) // divisors[:, None]).T, np.int32)
 
     has_value = coefficients.chunk_gain > 0
-    single_terms = np.flatnonzero(has_value & (objective.term_nodes != 2))
-    pair_terms = np.flatnonzero(has_value & (objective.term_nodes == 2))
+    single_terms = np.flatnonzero(has_value & (weights.term_nodes != 2))
+    pair_terms = np.flatnonzero(has_value & (weights.term_nodes == 2))
 
-    table_of = _assign_tables(objective, single_terms, len(divisors))
-    resources = objective.term_resource[single_terms]
-    table_terms = np.stack([table_of[resources], objective.term_chunk[single_terms] // divisors[resources]], axis=1)
+    table_of = _assign_tables(weights, single_terms, len(divisors))
+    resources = weights.term_resource[single_terms]
+    table_terms = np.stack([table_of[resources], weights.term_chunk[single_terms] // divisors[resources]], axis=1)
     table_term_value = coefficients.chunk_gain[single_terms]
 
     vms, pms = _build_vms_and_pms(cluster)
@@ -114,20 +114,20 @@ def build_layout(cluster: Cluster, objective: CompiledObjective) -> Layout:
         n_variants=cluster.n_variants.astype(np.int64),
         vms=vms,
         movable=cluster.can_move,
-        price=objective.move_price * cluster.cost.astype(np.float64),
+        price=weights.move_price * cluster.cost.astype(np.float64),
         pms=pms,
         constraints=constraints_of(cluster),
         table_of=table_of,
         tables=_build_tables(table_of, capacity, table_terms, table_term_value),
-        pair_terms=_build_pair_terms(objective, divisors, pair_terms),
+        pair_terms=_build_pair_terms(weights, divisors, pair_terms),
         pair_value=coefficients.chunk_gain[pair_terms],
-        load_rows=objective.load_rows,
+        load_rows=weights.load_rows,
         load_loss=coefficients.load_loss,
         emptied_value=coefficients.emptied_gain,
         typical=_divide_typical(cluster, coefficients.typical, divisors),
         fill_value=coefficients.fill_gain,
-        n_cells=objective.n_cells,
-        n_cell_resources=objective.n_cell_resources,
+        n_cells=weights.n_cells,
+        n_cell_resources=weights.n_cell_resources,
         trial_free=np.zeros(len(divisors), np.int64),
         unit=coefficients.unit,
         base=coefficients.base,
@@ -179,22 +179,22 @@ def _dense_labels(values: Array) -> LongArray:
     return np.unique(values, return_inverse=True)[1].astype(np.int64)
 
 
-def _common_divisors(cluster: Cluster, objective: CompiledObjective, typical: LongArray) -> LongArray:
+def _common_divisors(cluster: Cluster, weights: CompiledObjective, typical: LongArray) -> LongArray:
     """Return the greatest common divisor of all demands, chunks and typical pods of each resource, [R]."""
     demands = cluster.demand.reshape(-1, len(cluster.capacity)).astype(np.int64)
     divisors: LongArray = np.gcd.reduce(demands, axis=0)
-    for term, chunk in enumerate(objective.term_chunk.tolist()):
-        rows = term_rows(objective, term)
+    for term, chunk in enumerate(weights.term_chunk.tolist()):
+        rows = term_rows(weights, term)
         divisors[rows] = np.gcd(divisors[rows], chunk)
     if len(typical):
         rows = _demand_rows(cluster)
         divisors[rows] = np.gcd(divisors[rows], np.gcd.reduce(typical[:, DEMAND:], axis=0))
 
-    by_cell = divisors[: cluster.n_cell_rows].reshape(objective.n_cells, objective.n_cell_resources)
+    by_cell = divisors[: cluster.n_cell_rows].reshape(weights.n_cells, weights.n_cell_resources)
     by_cell[:] = np.gcd.reduce(by_cell, axis=0)  # all cells share their tables
 
     divisors[divisors == 0] = 1
-    divisors[objective.load_rows[objective.load_rows >= 0]] = 1  # loads are rounded in the environment's units
+    divisors[weights.load_rows[weights.load_rows >= 0]] = 1  # loads are rounded in the environment's units
     return divisors
 
 
@@ -211,12 +211,12 @@ def _demand_rows(cluster: Cluster) -> list[int]:
     return [*range(len(cluster.cell_resources)), *range(cluster.n_cell_rows, len(cluster.capacity))]
 
 
-def _assign_tables(objective: CompiledObjective, terms: LongArray, n_resources: int) -> LongArray:
+def _assign_tables(weights: CompiledObjective, terms: LongArray, n_resources: int) -> LongArray:
     """Return `Layout.table_of`. Terms on the same resource share a table."""
     table_of = np.full(n_resources, NO_TABLE, np.int64)
     n_tables = 0
     for term in terms.tolist():
-        rows = term_rows(objective, term)
+        rows = term_rows(weights, term)
         if table_of[rows[0]] == NO_TABLE:
             table_of[rows] = n_tables
             n_tables += 1
@@ -238,11 +238,11 @@ def _build_tables(table_of: LongArray, capacity: IntArray, table_terms: LongArra
     return tables
 
 
-def _build_pair_terms(objective: CompiledObjective, divisors: LongArray, terms: LongArray) -> LongArray:
-    resources = objective.term_resource[terms]
+def _build_pair_terms(weights: CompiledObjective, divisors: LongArray, terms: LongArray) -> LongArray:
+    resources = weights.term_resource[terms]
     pair_terms = np.zeros((len(terms), N_PAIR_COLUMNS), np.int64)
     pair_terms[:, PAIR_RESOURCE] = resources
-    pair_terms[:, PAIR_CHUNK] = objective.term_chunk[terms] // divisors[resources]
-    pair_terms[:, PAIR_STRIDE] = objective.n_cell_resources
-    pair_terms[:, PAIR_N_CELLS] = objective.n_cells
+    pair_terms[:, PAIR_CHUNK] = weights.term_chunk[terms] // divisors[resources]
+    pair_terms[:, PAIR_STRIDE] = weights.n_cell_resources
+    pair_terms[:, PAIR_N_CELLS] = weights.n_cells
     return pair_terms

@@ -37,7 +37,7 @@ class LookAhead:
     """A policy that scores the VMs, then the targets of the best VM. It has the same shortlist as an agent.
 
     A VM scores the gain per move of its bundle, or the weighted room that it makes if that is more. A target scores
-    twice the gain of the move. The other weights add to these; `python -m benchmarks.tuning.compiled_objective vm`
+    twice the gain of the move. The other weights add to these; `python -m benchmarks.tuning.rules vm`
     tunes them all.
 
     Args:

@@ -51,7 +51,7 @@ class MoveQueue(NamedTuple):
 
 def order_moves(
     cluster: Cluster,
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     target_bin: IntArray,
     target_variant: IntArray,
     max_moves: int | None = None,
@@ -62,7 +62,7 @@ def order_moves(
 
     Args:
         cluster: the initial cluster.
-        objective: the objective, whose gains determine the order.
+        weights: the objective, whose gains determine the order.
         target_bin: the target machine of each VM, [M].
         target_variant: the target variant of each VM, [M].
         max_moves: the maximum number of moves; by default, one move for each displaced VM.
@@ -70,7 +70,7 @@ def order_moves(
     Raises:
         ValueError: the target moves a VM that may not move, or to a place that does not exist.
     """
-    moves, _ = order_on_layout(build_layout(cluster, objective), target_bin, target_variant, max_moves)
+    moves, _ = order_on_layout(build_layout(cluster, weights), target_bin, target_variant, max_moves)
     return moves
 
 

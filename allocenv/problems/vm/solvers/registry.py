@@ -89,25 +89,23 @@ def _solve_exactly(problem: VMRescheduling, cluster: Cluster, options: SolverOpt
     Without a start solution it starts from the greedy one, because legal moves may not reach the placement it finds.
     """
     start_time = clock.tick()
-    objective = problem.compiled_objective
+    weights = problem.compiled_objective
     max_moves = problem.max_moves
 
     solution = options.start or SOLVERS["greedy"].solver(problem, cluster, options)
     moves = moves_of(problem, solution.actions)
     start_cluster = cluster.after_moves(moves.tolist())
-    result = solve_exact(
-        cluster, objective, max_moves, options.seconds, (start_cluster.bin_of, start_cluster.variant_of)
-    )
+    result = solve_exact(cluster, weights, max_moves, options.seconds, (start_cluster.bin_of, start_cluster.variant_of))
 
     if (result.bin_of != start_cluster.bin_of).any() or (result.variant_of != start_cluster.variant_of).any():
-        moves = order_moves(cluster, objective, result.bin_of, result.variant_of)[:max_moves]
+        moves = order_moves(cluster, weights, result.bin_of, result.variant_of)[:max_moves]
         solution = best_solution(problem, cluster, actions_of(problem, moves), "exact", start_time, solution)
 
     if solution.objective > result.objective + TOLERANCE:  # the moves block each other, so allow detours
-        detours = order_moves(cluster, objective, result.bin_of, result.variant_of, max_moves)
+        detours = order_moves(cluster, weights, result.bin_of, result.variant_of, max_moves)
         solution = best_solution(problem, cluster, actions_of(problem, detours), "exact", start_time, solution)
 
-    if not np.isfinite(objective.goal) and objective.move_price == 0:  # only then does the bound apply to the objective
+    if not np.isfinite(weights.goal) and weights.move_price == 0:  # only then does the bound apply to the objective
         return replace(solution, bound=result.bound)
     is_attained = solution.objective <= result.objective + TOLERANCE and len(solution.actions) <= len(moves)
     return replace(solution, optimal=bool(result.proven and is_attained))
@@ -164,8 +162,8 @@ def _is_unbeatable(problem: VMRescheduling, cluster: Cluster, actions: IntArray,
         return False
 
     solution = Solution(actions, float(replay(problem, cluster, actions).costs[-1]))
-    objective = problem.compiled_objective._replace(move_price=0.0)
-    result = solve_exact(cluster, objective, problem.max_moves, seconds, target_of(problem, cluster, solution))
+    weights = problem.compiled_objective._replace(move_price=0.0)
+    result = solve_exact(cluster, weights, problem.max_moves, seconds, target_of(problem, cluster, solution))
     return replace(solution, bound=result.bound).proven
 
 
@@ -245,8 +243,8 @@ def solvers_for(problem: VMRescheduling) -> dict[str, SolverSpec]:
 
 def _only_empties(problem: VMRescheduling) -> bool:
     """Return whether the objective counts nothing but emptied machines."""
-    objective = problem.compiled_objective
-    return not objective.term_weight.any() and not objective.load_weight and not objective.fill_weight
+    weights = problem.compiled_objective
+    return not weights.term_weight.any() and not weights.load_weight and not weights.fill_weight
 
 
 def _only_frees_single_nodes(problem: VMRescheduling) -> bool:

@@ -56,7 +56,7 @@ class _Plan(NamedTuple):
 
 def ruin_and_recreate(
     cluster: Cluster,
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     max_moves: int,
     seconds: float,
     rng: np.random.Generator,
@@ -68,7 +68,7 @@ def ruin_and_recreate(
 
     Args:
         cluster: the initial cluster.
-        objective: the objective.
+        weights: the objective.
         max_moves: the maximum number of moves.
         seconds: the time limit.
         rng: the source of all random choices.
@@ -77,7 +77,7 @@ def ruin_and_recreate(
         complete: returns the moves that follow a ruined plan's by a deadline, in place of greedy search.
     """
     deadline = clock.tick() + seconds
-    search = _Search(cluster, objective, max_moves, deadline, rng)
+    search = _Search(cluster, weights, max_moves, deadline, rng)
     round_seconds = SECONDS_PER_ROUND + SECONDS_PER_PAIR * cluster.n_pms * len(cluster.shape_nodes)
 
     # A large cluster may get only this round. It is best if subsidies just break ties.
@@ -100,22 +100,22 @@ class _Search:
     """The steps of `ruin_and_recreate`."""
 
     def __init__(
-        self, cluster: Cluster, objective: CompiledObjective, max_moves: int, deadline: float, rng: np.random.Generator
+        self, cluster: Cluster, weights: CompiledObjective, max_moves: int, deadline: float, rng: np.random.Generator
     ) -> None:
         self.cluster = cluster
-        self.goal = objective.goal
+        self.goal = weights.goal
         self.max_moves = max_moves
         self.deadline = deadline
         self.rng = rng
 
-        self.home = build_layout(cluster, objective)
+        self.home = build_layout(cluster, weights)
         self.price = np.maximum(self.home.price, MIN_MOVE_PRICE)
-        self.gain_at_goal = (self.home.base - objective.goal) / self.home.unit - total_value(self.home)[0]
+        self.gain_at_goal = (self.home.base - weights.goal) / self.home.unit - total_value(self.home)[0]
 
         demand = cluster.demand[cluster.shape_of, cluster.variant_of]
         capacity = np.maximum(cluster.capacity.T[cluster.bin_of], 1)
         self.size = (demand / capacity).sum(axis=1)  # [M]  relative to its machine
-        self.stranded = _stranded_amounts(cluster, objective)
+        self.stranded = _stranded_amounts(cluster, weights)
 
     def evaluate(self, moves: Array) -> _Plan:
         """Return the plan of those moves that are legal when their turn comes, up to the step at which it is best."""
@@ -180,11 +180,11 @@ class _Search:
         return weighted
 
 
-def _stranded_amounts(cluster: Cluster, objective: CompiledObjective) -> Array:
+def _stranded_amounts(cluster: Cluster, weights: CompiledObjective) -> Array:
     """Return what typical pods cannot fill of each machine with a movable VM, [N], in the unit of `fill`."""
-    typical = coefficients_of(cluster, objective).typical
+    typical = coefficients_of(cluster, weights).typical
     free = cluster.capacity - cluster.used
-    stranded = typical[:, N_PODS].sum() * (objective.fill_scale @ free) - machine_fills(objective, typical, free)
+    stranded = typical[:, N_PODS].sum() * (weights.fill_scale @ free) - machine_fills(weights, typical, free)
     has_movable_vm = np.isin(np.arange(cluster.n_pms), cluster.bin_of[cluster.can_move])
     return np.where(has_movable_vm, stranded, 0.0)
 

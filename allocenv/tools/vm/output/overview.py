@@ -24,7 +24,7 @@ BEFORE_COLOUR = "#b5b5b5"
 AFTER_COLOUR = "#a63603"
 
 
-def draw_overview(cluster: Cluster, objective: CompiledObjective, transfers: Sequence[Transfer]) -> Figure:
+def draw_overview(cluster: Cluster, weights: CompiledObjective, transfers: Sequence[Transfer]) -> Figure:
     """Draw a plan: stranded GPUs or free chunks before and after it if its objective counts them, else utilisation.
 
     If VMs are pending, the chunk is the size of the one with the highest priority. For a large cluster, chunks are only
@@ -32,12 +32,12 @@ def draw_overview(cluster: Cluster, objective: CompiledObjective, transfers: Seq
     """
     if cluster.waiting:
         most_urgent = max(cluster.waiting, key=lambda entry: (not entry.reason, entry.priority))
-        objective = compile_for(cluster, Objective((_dominant_chunk(cluster, most_urgent.vm),)))
+        weights = compile_for(cluster, Objective((_dominant_chunk(cluster, most_urgent.vm),)))
         transfers = [(vm, pm, variant) for vm, pm, variant in transfers if vm < cluster.n_vms]  # running VMs only
 
-    if objective.fill_weight and has_gpus(cluster):
+    if weights.fill_weight and has_gpus(cluster):
         return draw_stranded_gpus(cluster, cluster.after_moves(transfers))
-    if not objective.term_weight.any():
+    if not weights.term_weight.any():
         return draw_utilisation(cluster, cluster.after_moves(transfers))
 
     machines = np.arange(cluster.n_pms)
@@ -47,7 +47,7 @@ def draw_overview(cluster: Cluster, objective: CompiledObjective, transfers: Seq
 
     before = cluster.subcluster(machines)
     after = cluster.after_moves(transfers).subcluster(machines)
-    return draw_chunks(view_of_clusters(before, objective, after))
+    return draw_chunks(view_of_clusters(before, weights, after))
 
 
 def draw_utilisation(before: Cluster, after: Cluster) -> Figure:

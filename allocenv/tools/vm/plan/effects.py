@@ -85,15 +85,15 @@ def _chunk_changes(current: MutableCluster, free_before: dict[int, LongArray]) -
 
 
 def _compare_chunks(
-    objective: CompiledObjective, term: int, pm: int, before: LongArray, after: LongArray
+    weights: CompiledObjective, term: int, pm: int, before: LongArray, after: LongArray
 ) -> Iterator[ChunkChange]:
     """Compare the free resources of a machine: cell by cell if a chunk takes one cell, otherwise as a whole."""
-    rows = term_rows(objective, term)
-    if objective.term_nodes[term] == 1:
-        chunk = int(objective.term_chunk[term])
+    rows = term_rows(weights, term)
+    if weights.term_nodes[term] == 1:
+        chunk = int(weights.term_chunk[term])
         for cell, row in enumerate(rows):
             n_gained = int(after[row] // chunk - before[row] // chunk)
             yield ChunkChange(term, pm, cell, n_gained, int(before[row]), int(after[row]))
     else:
-        n_gained = int(chunks_of(objective, after[:, None])[term, 0] - chunks_of(objective, before[:, None])[term, 0])
+        n_gained = int(chunks_of(weights, after[:, None])[term, 0] - chunks_of(weights, before[:, None])[term, 0])
         yield ChunkChange(term, pm, WHOLE_MACHINE, n_gained, int(before[rows].sum()), int(after[rows].sum()))

@@ -36,14 +36,14 @@ def broken_preferences(final: MutableCluster) -> BrokenPreferences:
 
 
 def retarget_for_preferences(
-    cluster: Cluster, objective: CompiledObjective, transfers: list[Transfer], seconds: float
+    cluster: Cluster, weights: CompiledObjective, transfers: list[Transfer], seconds: float
 ) -> list[Transfer]:
     """Retarget transfers where that keeps more preferences without worsening the objective."""
     if not cluster.preferences or not transfers:
         return transfers
 
     deadline = clock.now() + seconds
-    final = replay_transfers(cluster, objective, transfers)
+    final = replay_transfers(cluster, weights, transfers)
     if final is None:
         return transfers
     broken_rules = broken_preferences(final)
@@ -57,7 +57,7 @@ def retarget_for_preferences(
 
             candidate = transfers.copy()
             candidate[position] = (vm, target, variant)
-            candidate_final = replay_transfers(cluster, objective, candidate)
+            candidate_final = replay_transfers(cluster, weights, candidate)
             if candidate_final is None or _has_worse_objective(candidate_final, final):
                 continue
 

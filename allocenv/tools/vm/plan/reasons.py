@@ -18,7 +18,7 @@ _UNIT_ADJECTIVES = {"cpu": "core", "memory": "GiB memory"}  # as in "a 16-core c
 
 def explain_moves(
     cluster: Cluster,
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     effects: Sequence[MoveEffect],
     drain: Collection[str],
     repair_reasons: Mapping[int, str],
@@ -29,7 +29,7 @@ def explain_moves(
         drain: the machines to empty.
         repair_reasons: the reason for each repair move, by VM index.
     """
-    explainer = _Explainer(cluster, objective, effects)
+    explainer = _Explainer(cluster, weights, effects)
 
     reasons = []
     for position, effect in enumerate(effects):
@@ -50,9 +50,9 @@ def explain_moves(
 class _Explainer:
     """Explains a plan's moves, using an index of the machines and cells that each one affects."""
 
-    def __init__(self, cluster: Cluster, objective: CompiledObjective, effects: Sequence[MoveEffect]) -> None:
+    def __init__(self, cluster: Cluster, weights: CompiledObjective, effects: Sequence[MoveEffect]) -> None:
         self.cluster = cluster
-        self.compiled_objective = objective
+        self.compiled_objective = weights
         self.effects = effects
 
         # Each of these holds positions in the plan.

@@ -59,10 +59,10 @@ def compile_for(cluster: Cluster, objective: Objective) -> CompiledObjective:
 
 
 def replay_transfers(
-    cluster: Cluster, objective: CompiledObjective, transfers: Iterable[Transfer]
+    cluster: Cluster, weights: CompiledObjective, transfers: Iterable[Transfer]
 ) -> MutableCluster | None:
     """Return the placement after the transfers, or None if one of them is not legal."""
-    current = MutableCluster(cluster, objective)
+    current = MutableCluster(cluster, weights)
     for transfer in transfers:
         if current.obstacle(*transfer) is not None:
             return None
@@ -71,7 +71,7 @@ def replay_transfers(
 
 
 def drop_useless(
-    cluster: Cluster, objective: CompiledObjective, transfers: Sequence[Transfer], keep: Collection[int] = ()
+    cluster: Cluster, weights: CompiledObjective, transfers: Sequence[Transfer], keep: Collection[int] = ()
 ) -> list[Transfer]:
     """Drop every transfer without which the plan stays legal and ends at no higher objective.
 
@@ -80,7 +80,7 @@ def drop_useless(
     """
     kept_transfers = list(transfers)
     while True:  # dropping one transfer may make others useless
-        pruned_transfers = _drop_useless_once(cluster, objective, kept_transfers, keep)
+        pruned_transfers = _drop_useless_once(cluster, weights, kept_transfers, keep)
         if len(pruned_transfers) == len(kept_transfers):
             return pruned_transfers
         kept_transfers = pruned_transfers

@@ -19,7 +19,7 @@ from allocenv.utils.errors import UserError
 
 def assign_waves(
     cluster: Cluster,
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     transfers: Sequence[Transfer],
     wave_cap: int = WAVE_CAP,
     host_cap: int = HOST_CAP,
@@ -37,7 +37,7 @@ def assign_waves(
     if wave_cap < 1 or host_cap < 1:
         raise UserError(f"Expected caps of at least 1, got {wave_cap} per wave and {host_cap} per host.")
 
-    current = MutableCluster(cluster, objective)
+    current = MutableCluster(cluster, weights)
     wave_of: dict[int, int] = {}
     unassigned_indices = list(range(len(transfers)))
     wave_number = 0

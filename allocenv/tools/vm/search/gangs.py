@@ -32,25 +32,25 @@ MIN_SEARCH_SECONDS = 0.1
 MAX_DOMAINS_TRIED = 8  # for VMs that have to share a domain
 
 
-def keep_startable(cluster: Cluster, objective: CompiledObjective, transfers: Sequence[Transfer]) -> list[Transfer]:
+def keep_startable(cluster: Cluster, weights: CompiledObjective, transfers: Sequence[Transfer]) -> list[Transfer]:
     """Return the migrations, followed by the placements of the VMs that would really start, in a legal order.
 
     A VM does not start if too few of its gang do, or without the VMs that its affinity names.
     """
     while True:
-        transfers = _in_legal_order(cluster, objective, transfers)
+        transfers = _in_legal_order(cluster, weights, transfers)
         split_gangs = [gang for gang in cluster.gangs if 0 < _count_placed(cluster, gang, transfers) < gang.n_needed]
         if not split_gangs:
             return transfers
         transfers = _without_gangs(cluster, transfers, split_gangs)
 
 
-def _in_legal_order(cluster: Cluster, objective: CompiledObjective, transfers: Sequence[Transfer]) -> list[Transfer]:
+def _in_legal_order(cluster: Cluster, weights: CompiledObjective, transfers: Sequence[Transfer]) -> list[Transfer]:
     """Return the migrations, followed by those placements that become legal one after the other."""
     is_waiting = waiting_mask(cluster)
     ordered = [transfer for transfer in transfers if not is_waiting[transfer[0]]]
     remaining = [transfer for transfer in transfers if is_waiting[transfer[0]]]
-    current = replay_transfers(cluster, objective, ordered)
+    current = replay_transfers(cluster, weights, ordered)
     assert current is not None
 
     while transfer := next((transfer for transfer in remaining if current.obstacle(*transfer) is None), None):
@@ -86,11 +86,11 @@ class GangSearch:
     """
 
     def __init__(
-        self, search: PortfolioSearch, cluster: Cluster, objective: CompiledObjective, max_moves: int, seed: int
+        self, search: PortfolioSearch, cluster: Cluster, weights: CompiledObjective, max_moves: int, seed: int
     ) -> None:
         self.search = search
         self.cluster = cluster
-        self.compiled_objective = objective
+        self.compiled_objective = weights
         self.max_moves = max_moves
         self.seed = seed
 

@@ -104,9 +104,9 @@ def validate_chunks(
             )
 
 
-def validate_fill(snapshot: Cluster, objective: CompiledObjective) -> None:
+def validate_fill(snapshot: Cluster, weights: CompiledObjective) -> None:
     """Raise UserError if the objective includes `fill`, and that has no meaning for the cluster."""
-    if objective.fill_weight and (obstacle := fill_obstacle(snapshot)):
+    if weights.fill_weight and (obstacle := fill_obstacle(snapshot)):
         raise UserError(f"--objective fill does not apply to this cluster: {obstacle}.")
 
 

@@ -122,7 +122,7 @@ def _confine_to_domains(cluster: Cluster) -> Cluster:
 
 def find_repairs(
     cluster: Cluster,
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     max_moves: int,
     seconds: float,
     drain: Collection[str] = (),
@@ -134,7 +134,7 @@ def find_repairs(
 
     Args:
         cluster: the result of `with_real_limits`.
-        objective: the objective of the plan. If it empties machines, repairs prefer targets that are in use.
+        weights: the objective of the plan. If it empties machines, repairs prefer targets that are in use.
         drain: machines that will be emptied. Their VMs are tried first, since they have to move anyway, and do not
             count towards `max_moves`.
         is_after_drain: whether the solvers have had their turn. Spread VMs that they left then try other domains.
@@ -142,7 +142,7 @@ def find_repairs(
     if not cluster.overloads and not cluster.hard_rules and not cluster.spreads:
         return []
 
-    search = _RepairSearch(cluster, objective, max_moves, clock.now() + seconds, drain)
+    search = _RepairSearch(cluster, weights, max_moves, clock.now() + seconds, drain)
     search.evacuate_spread_vms(is_last_resort=is_after_drain)
 
     # Making room is slow, so it waits until all direct moves are made.
@@ -159,16 +159,16 @@ class _RepairSearch:
     """A placement and the repairs that have led to it."""
 
     def __init__(
-        self, cluster: Cluster, objective: CompiledObjective, max_moves: int, deadline: float, drain: Collection[str]
+        self, cluster: Cluster, weights: CompiledObjective, max_moves: int, deadline: float, drain: Collection[str]
     ) -> None:
         self.cluster = cluster
         self.max_moves = max_moves
         self.deadline = deadline
-        self.avoid_empty_machines = objective.empty_weight > 0 and not drain
+        self.avoid_empty_machines = weights.empty_weight > 0 and not drain
         self.is_overloaded = np.isin(cluster.pm_ids, [overload.pm for overload in cluster.overloads])
         self.is_drained = np.isin(cluster.pm_ids, list(drain))
 
-        self.current = MutableCluster(cluster, objective)
+        self.current = MutableCluster(cluster, weights)
         self.pm_of = cluster.machines_by_vm(cluster.bin_of)  # VM id -> machine id, the form that rules need
         self.repairs: list[Repair] = []
 

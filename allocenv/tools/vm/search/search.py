@@ -197,34 +197,34 @@ def _can_shorten_exactly(cluster: Cluster, problem: VMRescheduling) -> bool:
 
 
 def _cheapest_equivalent(
-    cluster: Cluster, objective: CompiledObjective, transfers: list[Transfer], seconds: float
+    cluster: Cluster, weights: CompiledObjective, transfers: list[Transfer], seconds: float
 ) -> tuple[list[Transfer], bool]:
     """Return the cheapest transfers found that reach the same objective, and whether they are proven cheapest."""
     is_pending = placeholder_mask(cluster)[cluster.bin_of]
     if is_pending.any():
         start_time = clock.now()
         n_migrations = sum(not is_pending[vm] for vm, _, _ in transfers)
-        exhaustive_result = search_reachable(cluster, objective, n_migrations, REACHABLE_TIME_FRACTION * seconds)
+        exhaustive_result = search_reachable(cluster, weights, n_migrations, REACHABLE_TIME_FRACTION * seconds)
         if exhaustive_result is not None and exhaustive_result.proven:
             return to_transfers(exhaustive_result.moves), True
 
         transfers = place_waiting_last(
-            cluster, shorten_plan(cluster, objective, transfers, SHORTENING_FRACTION * seconds)
+            cluster, shorten_plan(cluster, weights, transfers, SHORTENING_FRACTION * seconds)
         )
         seconds = max(seconds - (clock.now() - start_time), 0.0)
 
     def rounded_cost(plan: list[Transfer]) -> float:
         return round(total_cost(cluster, plan), 6)
 
-    final = replay_transfers(cluster, objective, transfers)
+    final = replay_transfers(cluster, weights, transfers)
     assert final is not None
     start = (final.bin_of, final.variant_of)
-    bin_of, variant_of, min_cost = cheapest_assignment(cluster, objective, len(transfers), seconds, start)
+    bin_of, variant_of, min_cost = cheapest_assignment(cluster, weights, len(transfers), seconds, start)
 
     # The cheapest assignment may have no legal order of moves.
-    candidate = to_transfers(order_moves(cluster, objective, bin_of, variant_of, len(transfers)))
+    candidate = to_transfers(order_moves(cluster, weights, bin_of, variant_of, len(transfers)))
     candidate = place_waiting_last(cluster, candidate)
-    candidate_final = replay_transfers(cluster, objective, candidate)
+    candidate_final = replay_transfers(cluster, weights, candidate)
     is_as_good = candidate_final is not None and candidate_final.objective() <= final.objective() + MIN_GAIN
     if is_as_good and (rounded_cost(candidate), len(candidate)) < (rounded_cost(transfers), len(transfers)):
         transfers = candidate

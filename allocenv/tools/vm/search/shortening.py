@@ -30,7 +30,7 @@ class _Score(NamedTuple):
 
 def shorten_plan(
     cluster: Cluster,
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     moves: Sequence[Move],
     seconds: float,
     n_iterations: int = DEFAULT_ITERATIONS,
@@ -40,7 +40,7 @@ def shorten_plan(
     Each iteration works on the final placement: a few placed VMs go back to waiting, every VM that can return home
     does so, and ejection then makes room for the waiting VMs again.
     """
-    search = _PlanShortener(cluster, objective)
+    search = _PlanShortener(cluster, weights)
     deadline = clock.now() + seconds
 
     current = search.layout_after(moves)
@@ -74,10 +74,10 @@ def shorten_plan(
 class _PlanShortener:
     """The steps of `shorten_plan`."""
 
-    def __init__(self, cluster: Cluster, objective: CompiledObjective) -> None:
+    def __init__(self, cluster: Cluster, weights: CompiledObjective) -> None:
         self.cluster = cluster
-        self.home = build_layout(cluster, objective)
-        self.scratch = allocate_scratch(self.home, objective)
+        self.home = build_layout(cluster, weights)
+        self.scratch = allocate_scratch(self.home, weights)
         self.rng = np.random.default_rng(0)
 
         self.is_waiting = waiting_mask(cluster)

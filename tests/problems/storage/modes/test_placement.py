@@ -191,7 +191,7 @@ def test_sequential_requests_share_the_seek_that_they_save_on_a_disk(run_length,
     gain_us = placement_gain_us(trace.requests, system, tables.values, batch.state.model, 0, 0)
 
     saving_us = params.slow_only_us[1 : 1 + run_length].mean() - 10
-    promotion_and_eviction_us = 10 + eviction_us(system, 0, run_length) / run_length
+    promotion_and_eviction_us = 10 + eviction_us(system, 0, 1, run_length) / run_length
     assert gain_us == pytest.approx(saving_us if is_write else saving_us - promotion_and_eviction_us, abs=0.1)
 
 

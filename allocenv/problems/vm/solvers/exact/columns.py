@@ -93,13 +93,13 @@ class ColumnGeneration:
     def __init__(
         self,
         cluster: Cluster,
-        objective: CompiledObjective,
+        weights: CompiledObjective,
         coefficients: Coefficients,
         vm_classes: VMClasses,
         lattice: Lattice,
     ) -> None:
         self.cluster = cluster
-        self.compiled_objective = objective
+        self.compiled_objective = weights
         self.coefficients = coefficients
         self.vm_classes = vm_classes
         self.lattice = lattice

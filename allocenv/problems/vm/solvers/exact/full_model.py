@@ -51,7 +51,7 @@ def common_step(values: Array) -> float:
 
 def solve_model(
     cluster: Cluster,
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     coefficients: Coefficients,
     vm_classes: VMClasses,
     max_moves: int,
@@ -67,7 +67,7 @@ def solve_model(
 
     Args:
         cluster: the initial cluster.
-        objective: the objective.
+        weights: the objective.
         coefficients: the objective's gains and move price.
         vm_classes: the cluster's VMs, grouped into classes.
         max_moves: the maximum number of displaced VMs.
@@ -90,7 +90,7 @@ def solve_model(
     with global_compiler_lock, paused():  # the import does not count against the time limit
         from ortools.sat.python import cp_model  # noqa: F401
 
-    model = Model(cluster, objective, coefficients, vm_classes, max_moves, emptied_gains)
+    model = Model(cluster, weights, coefficients, vm_classes, max_moves, emptied_gains)
     if goal is None:
         model.maximise_net_gain(bound)
     else:
@@ -142,7 +142,7 @@ class Model:
     def __init__(
         self,
         cluster: Cluster,
-        objective: CompiledObjective,
+        weights: CompiledObjective,
         coefficients: Coefficients,
         vm_classes: VMClasses,
         max_moves: int,
@@ -154,7 +154,7 @@ class Model:
         self._weighted_sum = cp_model.LinearExpr.weighted_sum
 
         self.cluster = cluster
-        self.compiled_objective = objective
+        self.compiled_objective = weights
         self.coefficients = coefficients
         self.vm_classes = vm_classes
         self.free = cluster.capacity.astype(np.int64) - cluster.used  # [R, N]

@@ -55,14 +55,14 @@ class _Axis(NamedTuple):
 
 
 def lattice_of(
-    cluster: Cluster, objective: CompiledObjective, coefficients: Coefficients, vm_classes: VMClasses
+    cluster: Cluster, weights: CompiledObjective, coefficients: Coefficients, vm_classes: VMClasses
 ) -> Lattice | None:
     """Return the lattice of a cluster.
 
     Returns None if the objective involves resources that VMs do not take in proportion, if machines have more than two
     cells that matter, or if there would be too many levels.
     """
-    axis = _axis_of(cluster, objective, vm_classes)
+    axis = _axis_of(cluster, weights, vm_classes)
     if axis is None:
         return None
 
@@ -87,7 +87,7 @@ def lattice_of(
     levels_taken = np.einsum("nqp,q->np", n_held, axis.size)  # per machine and part, movable VMs only
     level_if_empty = level + levels_taken[:, [CELL0, CELL1]] + levels_taken[:, [BOTH_CELLS]]
     level_if_empty[has_fixed_vm] = max_level + 1  # out of reach
-    gain_tables, table_of = _gain_tables(objective, coefficients, axis, free, level, level_if_empty, max_level)
+    gain_tables, table_of = _gain_tables(weights, coefficients, axis, free, level, level_if_empty, max_level)
 
     traits = [level, n_held, may_enter, table_of, *_relaxed_traits(cluster, vm_classes, axis, free, has_fixed_vm)]
     representatives, machine_class_of = _group_identical_machines(cluster, traits)
@@ -136,9 +136,9 @@ def _group_identical_machines(cluster: Cluster, traits: list[Array]) -> tuple[Lo
     return representatives, machine_class_of
 
 
-def _axis_of(cluster: Cluster, objective: CompiledObjective, vm_classes: VMClasses) -> _Axis | None:
+def _axis_of(cluster: Cluster, weights: CompiledObjective, vm_classes: VMClasses) -> _Axis | None:
     """Return an axis on which the objective follows from the levels alone, if there is one."""
-    on_host = objective.term_nodes == ON_HOST
+    on_host = weights.term_nodes == ON_HOST
     mixes_host_and_cell_terms = on_host.any() != on_host.all()
     if len(vm_classes.shape) == 0 or mixes_host_and_cell_terms:
         return None
@@ -159,14 +159,14 @@ def _axis_of(cluster: Cluster, objective: CompiledObjective, vm_classes: VMClass
         demand = demand[:, :stride]
 
     steps = np.gcd.reduce(demand, axis=0)
-    lead_resource = int(objective.term_resource[0]) - first_row
+    lead_resource = int(weights.term_resource[0]) - first_row
     if steps[lead_resource] == 0:
         return None
 
     sizes = demand // np.maximum(steps, 1)
     proportional = np.flatnonzero((sizes == sizes[:, [lead_resource]]).all(axis=0))
     resources = np.append(lead_resource, proportional[proportional != lead_resource])
-    if not np.isin(objective.term_resource, first_row + resources).all():
+    if not np.isin(weights.term_resource, first_row + resources).all():
         return None
 
     rows = first_row + resources + stride * np.arange(n_cells)[:, None]
@@ -188,7 +188,7 @@ def _parts_of(cluster: Cluster, vm_classes: VMClasses, n_cells: int) -> LongArra
 
 
 def _gain_tables(
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     coefficients: Coefficients,
     axis: _Axis,
     free: LongArray,
@@ -220,7 +220,7 @@ def _gain_tables(
         amounts[rows] = base_amounts + step_of_row * points[cell_of_row]
 
         is_occupied = np.asarray((points < empty_levels).any(axis=0), np.int64)
-        gains = machine_gains(coefficients, chunks_of(objective, amounts), is_occupied)
+        gains = machine_gains(coefficients, chunks_of(weights, amounts), is_occupied)
         table[:] = np.where((amounts >= 0).all(axis=0), gains, IMPOSSIBLE)
 
     return tables.reshape(len(distinct_keys), n_levels, -1), table_of.ravel()

@@ -55,7 +55,7 @@ class ExactResult(NamedTuple):
 
 def solve_exact(
     cluster: Cluster,
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     max_moves: int,
     seconds: float,
     start: tuple[IntArray, IntArray] | None = None,
@@ -68,7 +68,7 @@ def solve_exact(
 
     Args:
         cluster: the initial cluster.
-        objective: the objective.
+        weights: the objective.
         max_moves: the maximum number of displaced VMs.
         seconds: the time limit.
         start: a known placement (bin_of, variant_of). The result is at least as good.
@@ -78,30 +78,30 @@ def solve_exact(
         ValueError: the objective includes `balance` or `fill`; `max_moves` is negative; or `start` displaces too
             many VMs, moves one that may not move, or exceeds a capacity.
     """
-    if objective.load_weight or objective.fill_weight:
+    if weights.load_weight or weights.fill_weight:
         raise UserError("Expected an objective without `balance` and `fill`, which have no exact solver.")
     if max_moves < 0:
         raise ValueError(f"Expected max_moves >= 0, got {max_moves}.")
 
-    search = _ExactSearch(cluster, objective, max_moves, seconds, workers)
+    search = _ExactSearch(cluster, weights, max_moves, seconds, workers)
     plan = search.evaluate(search.vm_classes.counts)
     if start is not None:
         plan = search.better_plan(plan, search.validate_start(*start))
 
-    if np.isfinite(objective.goal):
+    if np.isfinite(weights.goal):
         shortest, min_moves = search.minimise_moves(plan)
         if shortest is not None:
             return search.result(shortest, shortest.n_moves, min_moves)
 
     plan, bound = search.minimise_value(plan)
     if np.isfinite(bound):  # one that was cut short can be below the objective without any fragment or machine in use
-        bound = max(bound, 0.0 - objective.empty_weight)
+        bound = max(bound, 0.0 - weights.empty_weight)
     return search.result(plan, plan.value, bound)
 
 
 def cheapest_assignment(
     cluster: Cluster,
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     max_moves: int,
     seconds: float,
     start: tuple[IntArray, IntArray],
@@ -112,8 +112,8 @@ def cheapest_assignment(
     Returns:
         Its `bin_of` and `variant_of`, and a lower bound on the total cost of such moves.
     """
-    goal = objective_of(cluster, objective, *start)
-    goal_objective = objective._replace(goal=goal, move_price=0.0)
+    goal = objective_of(cluster, weights, *start)
+    goal_objective = weights._replace(goal=goal, move_price=0.0)
 
     costs = np.unique(cluster.cost[cluster.can_move])
     if len(costs) <= 1 and (costs > 0).all():  # then the fewest moves are the cheapest
@@ -121,7 +121,7 @@ def cheapest_assignment(
         return shortest.bin_of, shortest.variant_of, shortest.bound * float(costs.max(initial=0.0)) + TOLERANCE
 
     # With a price, classes differ in their cost.
-    vm_classes = vm_classes_of(cluster, objective._replace(move_price=1.0))
+    vm_classes = vm_classes_of(cluster, weights._replace(move_price=1.0))
     coefficients = coefficients_of(cluster, goal_objective)
     result = solve_model(
         cluster,
@@ -153,16 +153,16 @@ class _ExactSearch:
     """The steps of `solve_exact`. Plans and bounds are in the objective's unit here, but in gains in the models."""
 
     def __init__(
-        self, cluster: Cluster, objective: CompiledObjective, max_moves: int, seconds: float, workers: int
+        self, cluster: Cluster, weights: CompiledObjective, max_moves: int, seconds: float, workers: int
     ) -> None:
         self.cluster = cluster
-        self.compiled_objective = objective
+        self.compiled_objective = weights
         self.max_moves = max_moves
         self.seconds = seconds
         self.deadline = clock.tick() + seconds
         self.workers = workers
-        self.coefficients = coefficients_of(cluster, objective)
-        self.vm_classes = vm_classes_of(cluster, objective)
+        self.coefficients = coefficients_of(cluster, weights)
+        self.vm_classes = vm_classes_of(cluster, weights)
 
     def evaluate(self, counts: LongArray) -> _Incumbent:
         moves_per_vm_class = moves_between(self.vm_classes.counts, counts)
@@ -358,8 +358,8 @@ class _ExactSearch:
 
 
 def _column_generation(
-    cluster: Cluster, objective: CompiledObjective, coefficients: Coefficients, vm_classes: VMClasses
+    cluster: Cluster, weights: CompiledObjective, coefficients: Coefficients, vm_classes: VMClasses
 ) -> ColumnGeneration | None:
     """Return the column generation for the cluster, or None if it has no lattice."""
-    lattice = lattice_of(cluster, objective, coefficients, vm_classes)
-    return None if lattice is None else ColumnGeneration(cluster, objective, coefficients, vm_classes, lattice)
+    lattice = lattice_of(cluster, weights, coefficients, vm_classes)
+    return None if lattice is None else ColumnGeneration(cluster, weights, coefficients, vm_classes, lattice)

@@ -33,12 +33,12 @@ class VMClasses(NamedTuple):
         return int(self.may_enter.sum() * self.counts.shape[2])
 
 
-def vm_classes_of(cluster: Cluster, objective: CompiledObjective) -> VMClasses:
+def vm_classes_of(cluster: Cluster, weights: CompiledObjective) -> VMClasses:
     """Group the cluster's movable VMs into classes."""
     in_group = np.zeros((cluster.n_vms, len(cluster.group_scope)), np.bool_)
     vms, columns = np.nonzero(cluster.group_of >= 0)
     in_group[vms, cluster.group_of[vms, columns]] = True
-    cost = cluster.cost.astype(np.float64) if objective.move_price else np.zeros(cluster.n_vms)
+    cost = cluster.cost.astype(np.float64) if weights.move_price else np.zeros(cluster.n_vms)
 
     movable = np.flatnonzero(cluster.can_move)
     keys = np.column_stack([cluster.shape_of, cluster.class_of, cost, in_group])[movable]
@@ -60,7 +60,7 @@ def vm_classes_of(cluster: Cluster, objective: CompiledObjective) -> VMClasses:
     )
 
 
-def is_small(cluster: Cluster, objective: CompiledObjective, max_places: int = FEW_PLACES) -> bool:
+def is_small(cluster: Cluster, weights: CompiledObjective, max_places: int = FEW_PLACES) -> bool:
     """Return whether the full model is so small that it needs no search before it, and hence no kernels.
 
     This is `VMClasses.n_places <= max_places`, but fast for large clusters too.
@@ -72,7 +72,7 @@ def is_small(cluster: Cluster, objective: CompiledObjective, max_places: int = F
     if n_permitted[np.unique(cluster.class_of[cluster.can_move])].sum() > max_places:
         return False
 
-    cost = cluster.cost if objective.move_price else np.zeros(cluster.n_vms)
+    cost = cluster.cost if weights.move_price else np.zeros(cluster.n_vms)
     keys = np.column_stack([cluster.class_of, cluster.shape_of, cost, cluster.group_of])[cluster.can_move]
     permission_classes = np.unique(keys, axis=0)[:, 0].astype(np.int64)
     return int(n_permitted[permission_classes].sum() * cluster.demand.shape[1]) <= max_places

@@ -113,10 +113,10 @@ def divide_if_large(problem: VMRescheduling, solvers: Mapping[str, SolverSpec]) 
         return dict(solvers)
 
     agents = [name for name, spec in solvers.items() if spec.learned and spec.role != "none"]
-    objective = [name for name, spec in solvers.items() if spec.role == "start" and not spec.learned]
+    heuristics = [name for name, spec in solvers.items() if spec.role == "start" and not spec.learned]
 
-    portfolio = {name: spec for name, spec in solvers.items() if name not in agents + objective}
-    for name in agents + objective:
+    portfolio = {name: spec for name, spec in solvers.items() if name not in agents + heuristics}
+    for name in agents + heuristics:
         portfolio[name] = solvers[name]._replace(solver=Divided(solvers[name].solver), role="quick")
 
     # For `empty`, `balance` and `cpu:64x2`, the search gains no more on parts. Pending VMs may need any machine.

@@ -10,22 +10,22 @@ from allocenv.problems.vm.mutable_cluster import MutableCluster
 from allocenv.problems.vm.reward.objective import CompiledObjective
 
 
-def drain(cluster: Cluster, objective: CompiledObjective, max_moves: int, seconds: float = np.inf) -> IntArray:
+def drain(cluster: Cluster, weights: CompiledObjective, max_moves: int, seconds: float = np.inf) -> IntArray:
     """Return moves [n, 3] that empty machines, those with the fewest VMs first.
 
     The VMs of a machine move, largest first, to their best fit among the machines in use. A machine that cannot be
     emptied keeps all its VMs. There are no moves if the objective does not value emptied machines.
     """
-    if objective.empty_weight == 0:
+    if weights.empty_weight == 0:
         return np.zeros((0, 3), np.int32)
 
     deadline = clock.tick() + seconds
-    drainer = _Drainer(cluster, objective)
+    drainer = _Drainer(cluster, weights)
     current = drainer.current
     moves: list[Move] = []
 
     for pm in np.argsort(current.n_held, kind="stable").tolist():
-        if current.objective() <= objective.goal or len(moves) == max_moves or clock.tick() > deadline:
+        if current.objective() <= weights.goal or len(moves) == max_moves or clock.tick() > deadline:
             break
         if 0 < current.n_held[pm] <= max_moves - len(moves):
             moves += drainer.try_to_empty(pm)
@@ -36,9 +36,9 @@ def drain(cluster: Cluster, objective: CompiledObjective, max_moves: int, second
 class _Drainer:
     """A placement whose machines are emptied one at a time."""
 
-    def __init__(self, cluster: Cluster, objective: CompiledObjective) -> None:
+    def __init__(self, cluster: Cluster, weights: CompiledObjective) -> None:
         self.cluster = cluster
-        self.current = MutableCluster(cluster, objective)
+        self.current = MutableCluster(cluster, weights)
         self.size = cluster.demand.max(axis=(1, 2))[cluster.shape_of]  # [M]
 
         # Machines in use only get fuller, so once a VM fits nowhere, neither will any VM of the same shape and class.

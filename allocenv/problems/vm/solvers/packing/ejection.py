@@ -65,17 +65,17 @@ class Scratch(NamedTuple):
 
 
 def eject(
-    cluster: Cluster, objective: CompiledObjective, max_moves: int, n_attempts: int, seconds: float = np.inf
+    cluster: Cluster, weights: CompiledObjective, max_moves: int, n_attempts: int, seconds: float = np.inf
 ) -> IntArray:
     """Return at most `max_moves` moves (VM, machine, variant), [n, 3], that place each waiting VM once it has room.
 
     The best of `n_attempts` attempts is kept. All but the first use random resource weights, which varies the target
     machines and the order of equally important VMs.
     """
-    home = build_layout(cluster, objective)
+    home = build_layout(cluster, weights)
     deadline = clock.tick() + seconds
     value_of = {vm: leave_gain(home, vm) for vm in np.flatnonzero(waiting_mask(cluster)).tolist()}
-    scratch = allocate_scratch(home, objective)
+    scratch = allocate_scratch(home, weights)
     rng = np.random.default_rng(0)
 
     best_moves: list[Move] = []
@@ -99,10 +99,10 @@ def eject(
     return np.array(best_moves, np.int32).reshape(-1, N_MOVE_COLUMNS)
 
 
-def allocate_scratch(layout: Layout, objective: CompiledObjective) -> Scratch:
+def allocate_scratch(layout: Layout, weights: CompiledObjective) -> Scratch:
     """Return scratch space in which each resource is normalised by the largest machine's capacity."""
     weight = 1 / np.maximum(layout.capacity.max(axis=0), 1)
-    weight[objective.term_resource] = 0.0  # the resources of placeholders
+    weight[weights.term_resource] = 0.0  # the resources of placeholders
 
     return Scratch(
         weight=weight,

@@ -54,14 +54,14 @@ class Packing:
     """
 
     def __init__(
-        self, cluster: Cluster, objective: CompiledObjective, is_waiting: BoolArray, max_moves: int, seed: int
+        self, cluster: Cluster, weights: CompiledObjective, is_waiting: BoolArray, max_moves: int, seed: int
     ) -> None:
         self.is_waiting = is_waiting
         self.max_moves = max_moves
         self.rng = np.random.default_rng(seed)
         self.kernel_rng = make_rng(seed)
 
-        self.start = build_layout(cluster, objective)  # here, the waiting VMs always stay on their placeholders
+        self.start = build_layout(cluster, weights)  # here, the waiting VMs always stay on their placeholders
         self.current = copy_layout(self.start)
         self.machines = np.setdiff1d(np.flatnonzero(cluster.active), cluster.bin_of[is_waiting])
         self.is_large = len(self.machines) > MAX_MACHINES
@@ -70,7 +70,7 @@ class Packing:
         demand = cluster.demand[cluster.shape_of, cluster.variant_of]
         is_contested = np.asarray(cluster.demand[np.unique(cluster.shape_of)].any(axis=(0, 1)))  # as any variant
         if is_waiting.any():
-            is_contested[objective.term_resource] = False
+            is_contested[weights.term_resource] = False
         self.resources = np.flatnonzero(is_contested)
 
         shape_demand = self.start.demand[:, :, self.resources].astype(np.float64)

@@ -69,13 +69,13 @@ class SearchTree(NamedTuple):
 
 
 def search_reachable(
-    cluster: Cluster, objective: CompiledObjective, max_moves: int, seconds: float
+    cluster: Cluster, weights: CompiledObjective, max_moves: int, seconds: float
 ) -> ReachableResult | None:
     """Return the best placement within `max_moves` migrations that is found in time.
 
     Returns None if the cluster is too large, if VMs have several variants, or if their moves differ in cost.
     """
-    layout = build_layout(cluster, objective)
+    layout = build_layout(cluster, weights)
     is_waiting = waiting_mask(cluster)
     waiting = np.flatnonzero(is_waiting)
     pms = np.setdiff1d(np.flatnonzero(cluster.active), cluster.bin_of[is_waiting])

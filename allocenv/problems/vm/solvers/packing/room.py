@@ -21,7 +21,7 @@ MAX_TRIALS = 200_000
 
 def make_room(
     cluster: Cluster,
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     max_moves: int,
     seconds: float,
     seed: int,
@@ -34,13 +34,13 @@ def make_room(
 
     Args:
         cluster: the initial cluster, with its waiting VMs on placeholders.
-        objective: the `pending` objective.
+        weights: the `pending` objective.
         max_moves: the maximum number of migrations. Placing a waiting VM does not count as one.
         seconds: the time limit.
         seed: the random seed.
         stop: ends the search early once it returns True.
     """
-    search = _RoomSearch(cluster, objective, max_moves, seed)
+    search = _RoomSearch(cluster, weights, max_moves, seed)
     packing = search.packing
     deadline = clock.tick() + seconds
 
@@ -65,9 +65,9 @@ def make_room(
 class _RoomSearch:
     """The best packing so far, and the waiting VMs in the order in which they are tried."""
 
-    def __init__(self, cluster: Cluster, objective: CompiledObjective, max_moves: int, seed: int) -> None:
+    def __init__(self, cluster: Cluster, weights: CompiledObjective, max_moves: int, seed: int) -> None:
         is_waiting = waiting_mask(cluster)
-        self.packing = Packing(cluster, objective, is_waiting, max_moves, seed)
+        self.packing = Packing(cluster, weights, is_waiting, max_moves, seed)
         self.value_of = {vm: leave_gain(self.packing.start, vm) for vm in np.flatnonzero(is_waiting).tolist()}
         self.waiting = sorted(self.value_of, key=lambda vm: (-self.value_of[vm], self.packing.size[vm]))
 

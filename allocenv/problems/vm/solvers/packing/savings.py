@@ -63,7 +63,7 @@ class SavingsPlan(NamedTuple):
 
 def maximise_savings(
     cluster: Cluster,
-    objective: CompiledObjective,
+    weights: CompiledObjective,
     max_moves: int,
     seconds: float,
     seed: int = 0,
@@ -77,7 +77,7 @@ def maximise_savings(
 
     Args:
         cluster: the initial cluster, which must have machine prices.
-        objective: the objective, which determines the order of the moves.
+        weights: the objective, which determines the order of the moves.
         max_moves: the maximum number of moves.
         seconds: the time limit.
         seed: the random seed.
@@ -86,7 +86,7 @@ def maximise_savings(
         stop: ends the search early once it returns True.
         use_full_model: whether to spend most of the time on the full CP-SAT model, if the cluster is small enough.
     """
-    search = _SavingsSearch(cluster, objective, max_moves, seed, min_ratio, budget, stop)
+    search = _SavingsSearch(cluster, weights, max_moves, seed, min_ratio, budget, stop)
     start_time = clock.tick()
 
     search_seconds = seconds
@@ -161,7 +161,7 @@ class _SavingsSearch:
     def __init__(
         self,
         cluster: Cluster,
-        objective: CompiledObjective,
+        weights: CompiledObjective,
         max_moves: int,
         seed: int,
         min_ratio: float,
@@ -169,7 +169,7 @@ class _SavingsSearch:
         stop: Callable[[], bool],
     ) -> None:
         self.cluster = cluster
-        self.compiled_objective = objective
+        self.compiled_objective = weights
         self.max_moves = max_moves
         self.min_ratio = min_ratio
         self.budget = budget
@@ -182,7 +182,7 @@ class _SavingsSearch:
         self.relative_price: Array = cluster.price / max(float(cluster.price[cluster.active].sum()), EPSILON)
         self.total_disruption = disruption_of(cluster)
 
-        packing = Packing(cluster, objective, np.zeros(cluster.n_vms, np.bool_), max_moves, seed)
+        packing = Packing(cluster, weights, np.zeros(cluster.n_vms, np.bool_), max_moves, seed)
         self.initial = _Draft(packing, is_closed=self.n_held == 0, emptied=[])
 
     def run(self, deadline: float) -> tuple[_Draft, float]:
@@ -223,20 +223,20 @@ class _SavingsSearch:
         """Return the moves that the full model finds when it starts from these, and an upper bound on the value."""
         cluster = self.cluster
         in_use = self.n_held > 0
-        objective = self.compiled_objective._replace(move_price=1.0)  # with a price, classes differ in their cost
+        weights = self.compiled_objective._replace(move_price=1.0)  # with a price, classes differ in their cost
 
         # An empty machine may replace a more expensive one, unless its price is unknown.
-        vm_classes = vm_classes_of(cluster, objective)
+        vm_classes = vm_classes_of(cluster, weights)
         vm_classes = vm_classes._replace(may_enter=vm_classes.may_enter & (in_use | (self.relative_price > 0)))
 
-        coefficients = coefficients_of(cluster, objective)
+        coefficients = coefficients_of(cluster, weights)
         move_price = self.min_ratio / self.total_disruption
         coefficients = coefficients._replace(chunk_gain=np.zeros_like(coefficients.chunk_gain), move_price=move_price)
 
         start = cluster.after_moves(moves.tolist())
         result = solve_model(
             cluster,
-            objective,
+            weights,
             coefficients,
             vm_classes,
             self.max_moves,
