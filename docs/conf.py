@@ -77,6 +77,7 @@ NAVIGATION = {
         "docs/results/leaderboard",
         "docs/results/classical",
         "docs/results/sb3",
+        "docs/results/other_settings",
         *(f"{TITLES[name]} <docs/results/{name}>" for name in REGISTRY),
         "Notebook: the papers <notebooks/07_reproduce_the_papers>",
         "Scripts behind the figures <benchmarks/README>",
