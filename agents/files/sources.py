@@ -48,4 +48,8 @@ def source_hint(source: str) -> str:
         return f" (did you mean `{path}.zip`?)"
     if path.exists():
         return ""
+
+    # `allocenv list PROBLEM` and `--against` leave out the problem's name, which is needed here.
+    if full_names := [name for name in model_cards() if name.partition("_")[2] == source]:
+        return f"; the pretrained agents of that name are {', '.join(full_names)}"
     return f"; there is no such file{did_you_mean(str(path), model_cards())}"

@@ -110,7 +110,7 @@ class TrainingMessages:
                 f"The run's agent is the checkpoint of step {best_step:,}, which is better than the last."
             )
         elif self.history.chosen_rank != best_rank:
-            self.progress.print(f"The run's agent is its last checkpoint: step {best_step:,} is not clearly better.")
+            self.progress.print(f"Keeping the last checkpoint, since step {best_step:,} is not significantly better.")
 
     def _print_baseline_rows(self, baselines: BaselineResults) -> None:
         for name, metrics in baselines.metrics.items():

@@ -123,7 +123,7 @@ def _print_next_step(result: "allocenv.TrainResult") -> None:
         if name in result.evaluations and (saved := result.evaluations[name].folder):
             typer.echo(f"Details: {command_line(*program_words(), 'compare', saved.parents[1])}")
         elif reason := of_problem.best.data.why_untestable:
-            typer.echo(f"No verdict, since {reason}. For {OTHER_DATA}, name your test data.")
+            typer.echo(f"No verdict, since {reason}. Replace {OTHER_DATA} below with your test data.")
             typer.echo(f"Compare it with the baselines: {_evaluate_command(folders)} --instances {OTHER_DATA}")
         else:
             testable += folders

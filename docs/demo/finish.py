@@ -51,7 +51,7 @@ def main(folder: Path) -> None:
     print_lines(
         console,
         [
-            "These runs are short. `pretrained` is the agent that ships with allocenv, on the same instances.",
+            "These runs are short. `pretrained` is the two_stage agent that ships with allocenv.",
             "Full training: allocenv train vm storage task budget",
             f"Report: {report}",
             f"Curves: tensorboard --logdir {runs_folder}",

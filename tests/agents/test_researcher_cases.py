@@ -48,6 +48,13 @@ def test_a_stock_sb3_model_is_evaluated_only_on_the_spaces_of_its_training(succe
     assert "did you mean `model.zip`" in fails(*EVALUATE, "--agent", "model")
 
 
+def test_the_short_name_of_a_pretrained_agent_gets_its_full_names(fails):
+    error = fails(*EVALUATE, "--agent", "two_stage")
+
+    assert "vm_two_stage" in error
+    assert "storage_two_stage" in error
+
+
 @pytest.mark.slow
 def test_a_custom_algorithm_is_trained_and_evaluated(succeeds):
     succeeds("train", "tiny.toml", "--set", "agent=own_algorithm:Cooling")

@@ -75,9 +75,9 @@ class ResultData:
         """The instance set or, if the test instances were drawn from a source such as the user's file, that source."""
         if "source" not in self.params:
             return self.instances
-        return (
-            self.params["source"] if self.instances.startswith(TEST) else f"{self.instances} of {self.params['source']}"
-        )
+
+        source = self.params["source"]
+        return source if self.instances.startswith(TEST) else f"{self.instances} of {source}"
 
     @property
     def command(self) -> str:

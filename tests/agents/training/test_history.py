@@ -66,7 +66,7 @@ def test_no_magnitude_of_a_cost_stands_for_an_invalid_episode():
 @pytest.mark.parametrize(
     ("first", "last", "step", "message"),
     [
-        ([1.0], [2.0], 16, "agent is its last checkpoint: step 0 is not clearly better."),
+        ([1.0], [2.0], 16, "the last checkpoint, since step 0 is not significantly better."),
         ([1.0], [1.0], 16, ""),  # the last checkpoint needs no explanation
         (DIFFICULTY, DIFFICULTY + NOISE + 1, 0, "of step 0, which is better than the last"),
     ],

@@ -111,7 +111,7 @@ class System:
         if not 0 < self.speed < math.inf:
             raise UserError(f"Expected speed > 0, got {self.speed}.")
         if not 0 <= self.wear_price < math.inf:
-            raise UserError(f"Expected wear_price >= 0, got {self.wear_price}.")
+            raise UserError(f"Expected a finite wear_price >= 0, got {self.wear_price}.")
 
     @classmethod
     def from_names(cls, devices: str = "H&M", shares: Sequence[float] | None = None, **options: Any) -> "System":
