@@ -201,10 +201,10 @@ def built_in_names() -> list[str]:
     return [problem + ending for problem in REGISTRY for ending in ("", *_forms(problem))]
 
 
-def usual_order(name: str) -> tuple[int, str]:
+def usual_order(name: str) -> int:
     """Return the key that sorts problems as `allocenv list` does. Those that are not built in come last."""
     names = built_in_names()
-    return names.index(name) if name in names else len(names), name
+    return names.index(name) if name in names else len(names)
 
 
 def register(spec: ProblemSpec[Any]) -> None:

@@ -68,10 +68,10 @@ def test_the_table_of_training_runs_names_the_problem_and_the_best_rule(tiny, tm
 
     out = succeeds("compare", run)
 
-    assert re.search(r"run +score +objective +heuristic +minutes", out)
-    assert re.search(r"vm ↓ mine +2\.00 +0\.2500 +0\.3750", out)
-    assert "Validation has chosen" in out
-    assert "no evaluation" in Path("out/report.html").read_text("utf-8")
+    assert re.search(r"run +objective +result +heuristic +score +minutes", out)
+    assert re.search(r"vm mine +fragment rate ↓ +0\.2500 +0\.3750 +2\.00", out)
+    assert "the checkpoints were selected on the same instances" in out
+    assert "have not been evaluated yet" in Path("out/report.html").read_text("utf-8")
 
 
 @pytest.mark.slow
@@ -159,7 +159,7 @@ def test_pooled_seeds_score_the_mean_of_their_trainings(succeeds):
     chosen_cost = np.mean([read_training(run).summary.objective for run in runs])
     score = read_training(runs[0]).scale.score(chosen_cost)
 
-    assert re.search(rf"base, 2 seeds +{score:.2f} +{chosen_cost:.4f}", succeeds("compare", "runs"))
+    assert re.search(rf"base, 2 seeds +fragment rate ↓ +{chosen_cost:.4f} .* {score:.2f}", succeeds("compare", "runs"))
     assert len(Path("out/report_curves.csv").read_text().splitlines()) > 2
     assert b"/FontFile2" in Path("out/report_curves.pdf").read_bytes()  # an embedded TrueType font
 

@@ -115,7 +115,7 @@ def _single_subjects(
             new_sources = [source for path, source in sources.items() if path not in seen_paths]
             runs = list(_readable_runs(new_sources, params, instances, errors))
             seen_paths.update(sources)
-            yield from sorted(runs, key=lambda run: usual_order(run.problem_name))
+            yield from sorted(runs, key=lambda run: (usual_order(run.problem_name), run.problem_name))
 
 
 def _readable_runs(

@@ -87,7 +87,8 @@ def compare_folders(
     if curves:
         console.print(_training_table(curves))
     if curves and not evaluations:
-        print_lines(console, ["These are validation results. For results on the test set, run `allocenv evaluate`."])
+        caveat = "These results may be optimistic, because the checkpoints were selected on the same instances."
+        print_lines(console, [caveat, "For results on the test set, run `allocenv evaluate`."])
 
     if len(evaluations) == 1:
         print_table(evaluations[0].results, reference, console)

@@ -108,7 +108,7 @@ def test_every_problem_has_reproducible_baselines(name):
     ("name", "params", "naive", "rule"),
     [
         ("vm", {"n_pms": 10, "max_moves": 4}, "greedy", "look_ahead"),
-        ("storage", {"mode": "placement", "source": "like_rsrch_0"}, "slow_only", "heat"),
+        ("storage", {"mode": "placement", "source": "like_rsrch_0"}, "slow_only", "frequency"),  # a rival wins here
     ],
 )
 def test_the_naive_method_and_only_the_strongest_rule_are_baselines(name, params, naive, rule):

@@ -28,7 +28,7 @@ def test_the_rule_that_scores_one_is_the_better_one(params, best_rule):
     means = {rule: baseline_objectives(parts, rule).mean() for rule in ("look_ahead", "linear")}
 
     assert min(means, key=means.get) == best_rule
-    assert scale_methods(problem) == ("greedy", [best_rule])
+    assert scale_methods(problem, with_rivals=False) == ("greedy", [best_rule])
 
 
 @pytest.mark.parametrize("params", [{"observation": "plain"}, {"objective": "empty"}])
