@@ -52,8 +52,8 @@ def compare_behaviour(results: ResultData, method: str, reference: str) -> Behav
 
     labels = results.details.get(METRIC_LABELS, {})
     largest = sorted(means, key=lambda name: -np.ptp(means[name]) / np.abs(means[name]).max())[:MAX_METRICS]
-    rows = [_texts(labels.get(name, name.replace("_", " ")), means[name]) for name in largest]
-    return Behaviour(method, reference, rows) if rows else None
+    texts = [_texts(labels.get(name, name.replace("_", " ")), means[name]) for name in largest]
+    return Behaviour(method, reference, texts) if texts else None
 
 
 def _are_proportional(first: Array, second: Array) -> bool:

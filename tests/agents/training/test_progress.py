@@ -26,8 +26,8 @@ def test_the_validations_and_the_baselines_are_rows_of_one_table(cli):
     )  # the objectives and the scores are aligned
 
     naive, rule = (row.split()[2:] for row in rows[:2])
-    assert [naive[1], naive[-1], *rule[1:]] == ["0.00", "naive", "1.00", "best", "heuristic"]
-    assert float(naive[2]) == pytest.approx(100 * (float(naive[0]) / float(rule[0]) - 1), abs=0.2)
+    assert [naive[1], *naive[-2:], *rule[1:]] == ["0.00", "naive", "baseline", "1.00", "best", "heuristic"]
+    assert float(naive[2].removesuffix("%")) == pytest.approx(100 * (float(naive[0]) / float(rule[0]) - 1), abs=0.2)
 
 
 @pytest.mark.slow
