@@ -50,7 +50,7 @@ def test_the_page_has_the_results_of_the_rules_on_brandimarte():
 
     for name in RULES:
         (line,) = (line for line in lines if line.startswith(f"| `{name}` |"))
-        assert line.endswith(f"| {table.objective[name]:.1f} | {100 * table.gap[name]:.1f} % |")
+        assert line.endswith(f"| {table.objective[name]:.1f} | {100 * table.gap[name]:.1f}% |")
 
 
 def test_a_classical_shop_is_read_in_the_layout_of_the_or_library(tmp_path):

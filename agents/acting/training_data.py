@@ -117,8 +117,8 @@ class RunData:
         if self.test or not self.validation:
             return ""
         if self.validation == self.train:
-            return "the agent has seen all of its source"
-        return "its checkpoint was selected on its `source`"
+            return "all of the data was used for training"
+        return "the data in `source` was used to select the checkpoint"
 
     def test_params(self, params: Mapping[str, Any]) -> dict[str, Any]:
         """Return the run's parameters with its test files as the source, if it has any of their own."""

@@ -299,9 +299,9 @@ class CmaEsAgent(Trainable):
 
         generation_steps = self._generation_steps
         warn_once(
-            f"Warning: a generation of cma_es takes about {generation_steps:,} steps, so {self.total_steps:,} allow "
-            f"only {self._expected_generations}, and it needs about {MIN_GENERATIONS} generations to learn. Train with "
-            f"--steps {MIN_GENERATIONS * generation_steps}, or on shorter episodes."
+            f"Warning: a generation of cma_es takes about {generation_steps:,} steps. It needs about "
+            f"{MIN_GENERATIONS} generations to learn, but this run has time for only {self._expected_generations}. "
+            f"Train with --steps {MIN_GENERATIONS * generation_steps}, or on shorter episodes."
         )
 
     def _steps_left_per_episode(self, n_episodes: int) -> int:

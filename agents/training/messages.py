@@ -62,7 +62,7 @@ class TrainingMessages:
         """Begin the table of baselines and validations, whose rows follow as they become known."""
         if self.has_table:
             self.progress.print(f"Validation results. Objective: {self.label}.")
-            self.progress.print(_table_row("policy", "objective", "score", "difference"))
+            self.progress.print(_table_row("policy", "objective", "score", "vs. heuristic"))
 
     def print_baselines_failure(self) -> None:
         """Say what follows from an error in the baselines."""
@@ -115,7 +115,7 @@ class TrainingMessages:
     def _print_baseline_rows(self, baselines: BaselineResults) -> None:
         for name, metrics in baselines.metrics.items():
             remark = BASELINE_REMARKS.get(baselines.kinds.get(name, name), "")
-            self.progress.print(self._row(f"baseline {name}", metrics, remark))
+            self.progress.print(self._row(name if name == BOUND else f"baseline {name}", metrics, remark))
 
         if baselines.naive is None and baselines.rule is not None:
             self.progress.print(f"The table has no scores: {NO_NAIVE_PLANS}.")
@@ -128,7 +128,9 @@ class TrainingMessages:
     def _row(self, policy: str, metrics: Metrics, remark: str) -> str:
         score = self.history.score(ValidationRank.of(metrics))
         objective = _aligned_at_point(self.label.natural(metrics[OBJECTIVE]))
-        return _table_row(policy, objective, "" if score is None else f"{score:.2f}", self._difference(metrics), remark)
+        return _table_row(
+            policy, objective, "" if score is None else format_number(score, 2), self._difference(metrics), remark
+        )
 
     def _difference(self, metrics: Metrics) -> str:
         """Return the difference to the best rule in per cent. Beside a very poor naive method, the score hides it."""
@@ -136,12 +138,14 @@ class TrainingMessages:
         rule_cost = baselines.metrics[baselines.rule][OBJECTIVE] if baselines.rule else 0.0
         if rule_cost in (0.0, metrics[OBJECTIVE]) or not ValidationRank.of(metrics).is_valid:
             return ""
-        return f"{self.label.natural(100 * (metrics[OBJECTIVE] - rule_cost) / abs(rule_cost)):+,.1f}%"
+
+        percent = self.label.natural(100 * (metrics[OBJECTIVE] - rule_cost) / abs(rule_cost))
+        return f"{format_number(percent, 1, '+,')}%"
 
 
 def _table_row(policy: str, objective: str, score: str, difference: str, remark: str = "") -> str:
     """Return a row with fixed widths, since the later rows are not known yet."""
-    return f"  {policy:<28} {objective:>13} {score:>7} {difference:>10}  {remark}".rstrip()
+    return f"  {policy:<28} {objective:>13} {score:>7} {difference:>14}  {remark}".rstrip()
 
 
 def _aligned_at_point(value: float) -> str:

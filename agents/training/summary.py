@@ -24,7 +24,7 @@ class ValidationSummary:
         naive: the name of the naive method.
         heuristic: the name of the best heuristic.
         heuristic_objective: its mean objective.
-        is_heuristic_nearly_optimal: whether it is proven to be within 1 % of the optimum.
+        is_heuristic_nearly_optimal: whether it is proven to be within 1% of the optimum.
     """
 
     origin: str = ""

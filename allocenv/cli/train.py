@@ -77,7 +77,7 @@ def train_command(
     cluster. The weights do not depend on where they run, and a run may resume elsewhere.
     """
     if progress:
-        typer.echo("Loading the libraries, and checking the settings.")
+        typer.echo("Loading the libraries and checking the settings.")
 
     settings = parse_settings(overrides, columns, file_format)
     if steps is not None:
@@ -124,16 +124,13 @@ def _print_next_step(result: "allocenv.TrainResult") -> None:
             typer.echo(f"Details: {command_line(*program_words(), 'compare', saved.parents[1])}")
         elif reason := of_problem.best.data.why_untestable:
             typer.echo(f"No verdict, since {reason}. Replace {OTHER_DATA} below with your test data.")
-            typer.echo(f"Compare it with the baselines: {_evaluate_command(folders)} --instances {OTHER_DATA}")
+            typer.echo(f"Compare with the baselines: {_evaluate_command(folders)} --instances {OTHER_DATA}")
         else:
             testable += folders
 
     if testable:
-        purpose = (
-            "Save this evaluation for a report"
-            if len(result.evaluations) == len(result.problems)
-            else "Compare it with the baselines"
-        )
+        is_evaluated = len(result.evaluations) == len(result.problems)
+        purpose = "Save this evaluation for a report" if is_evaluated else "Compare with the baselines"
         typer.echo(f"{purpose}: {_evaluate_command(testable)}")
 
 

@@ -43,7 +43,7 @@ class Results(ResultData):
         """Return the table, indexed by the methods' names, best first. Objectives have their natural sign.
 
         - `kind`, and `seeds`, the number of training runs.
-        - `score`, with its 95 % interval from `score_low` to `score_high`; NaN where the results have no scale.
+        - `score`, with its 95% interval from `score_low` to `score_high`; NaN where the results have no scale.
         - `objective`, the mean, from `low` to `high`. The interval is over the training runs if there are several, and
           over the instances otherwise.
         - `difference` to the reference method, paired by instance, with `difference_low` and `difference_high`.
@@ -164,7 +164,7 @@ class ResultsByProblem:
         - `measure`, the objective's name and direction, and the number of `instances`.
         - `reference`, the name of the best heuristic, unless you have chosen another method.
         - `objective` and `reference_objective`, the means, and the agent's `score`; NaN after an invalid plan.
-        - `percent`, the difference to the reference, with its 95 % interval from `percent_low` to `percent_high`.
+        - `percent`, the difference to the reference, with its 95% interval from `percent_low` to `percent_high`.
         - `verdict` against the reference: `better`, `worse` or `undecided`.
         """
         import pandas

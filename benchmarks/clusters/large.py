@@ -180,7 +180,7 @@ def disruption_budget(name: str, pod: Json) -> Json:
 
 
 def kubernetes(n_nodes: int, seed: int = 0) -> Json:
-    """Return a cluster with 10 pods per node, 3 of them of DaemonSets; the others fill 20 % to 95 % of its cores."""
+    """Return a cluster with 10 pods per node, 3 of them of DaemonSets; the others fill 20% to 95% of its cores."""
     rng = random.Random(seed)
     nodes = [node(rng, i) for i in range(n_nodes)]
     allocatable = [host["status"]["allocatable"] for host in nodes]

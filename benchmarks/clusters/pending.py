@@ -141,7 +141,7 @@ def compare(count: int, methods: Sequence[str]) -> None:
     if len(methods) > 1:
         first, second = (np.array([outcome.running for outcome in by_method[method]]) for method in methods[:2])
         lead = 100 * (first - second)
-        print(f"\n{methods[0]} - {methods[1]}: {lead.mean():+.2f} ± {margin_of_error(lead):.2f} points (95 %)")
+        print(f"\n{methods[0]} - {methods[1]}: {lead.mean():+.2f} ± {margin_of_error(lead):.2f} points (95%)")
 
 
 def run_methods(instance: Scheduled, methods: Sequence[str]) -> dict[str, Outcome]:

@@ -80,7 +80,7 @@ def percentages(
 
 
 def mean_and_margin(*by_seed: Array) -> list[float]:
-    """Return the mean, and half its 95 % interval. As in `evaluate`, that covers the instances and the seeds."""
+    """Return the mean, and half its 95% interval. As in `evaluate`, that covers the instances and the seeds."""
     interval = difference_interval(np.mean(by_seed, axis=0)).widened(margin_of_error(np.mean(by_seed, axis=1)))
     return [interval.mean, interval.margin]
 

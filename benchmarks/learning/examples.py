@@ -31,8 +31,8 @@ class TestSet(NamedTuple):
 # The sources are on the examples' pages.
 TEST_SETS = (
     TestSet("job shop, SD1: makespan", "job_shop/sd1", "objective", "may_wait", "106.7 (DANIEL)"),
-    TestSet("bin packing, OR3: excess", "bin_packing/or3.txt", "excess", "weighted_squares", "3.11 % (FunSearch)"),
-    TestSet("Weibull 5k: excess", "bin_packing/weibull5k.txt", "excess", "weighted_squares", "0.68 % (FunSearch)"),
+    TestSet("bin packing, OR3: excess", "bin_packing/or3.txt", "excess", "weighted_squares", "3.11% (FunSearch)"),
+    TestSet("Weibull 5k: excess", "bin_packing/weibull5k.txt", "excess", "weighted_squares", "0.68% (FunSearch)"),
 )
 
 

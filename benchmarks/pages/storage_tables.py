@@ -28,7 +28,7 @@ RANDOM_POLICIES = ("lru_p05", "sibyl", "harmonia")
 DEVICE_PAIRS = ("H,M", "H,L_SSD")
 IDLE_PARAMS = {"mode": "migration", "max_requests": 200_000, "assumed_interval_ms": 5.0}
 IDLE_TRACES = {
-    "real clock, 59 to 71 % writes": ("cloudphysics", "financial1", "hplajw"),
+    "real clock, 59 to 71% writes": ("cloudphysics", "financial1", "hplajw"),
     "assumed clock, only reads": ("P2", "P3"),
 }
 IDLE_AGENT = "migration"

@@ -110,7 +110,7 @@ def bootstrap_table(recordings: Sequence[Recording], scores: Sequence[Mapping[st
         questions = [repeated_questions(recording, counts[recording.dataset]) for recording in recordings]
         resamples.append(ratios({name: mean_curve(datasets, points[name], questions) for name in points}))
 
-    lines = ["| tokens of | ratio (95 %) |", "| --- | ---: |"]
+    lines = ["| tokens of | ratio (95%) |", "| --- | ---: |"]
     for name, ratio in ratios({name: mean_curve(datasets, points[name]) for name in points}).items():
         low, high = np.quantile([resample[name] for resample in resamples], [0.025, 0.975], method="nearest")
         lines.append(f"| {name} | {ratio:.2f} [{low:.2f}, {high:.2f}] |")

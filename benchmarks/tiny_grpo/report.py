@@ -117,7 +117,7 @@ def _percent(outcome: Outcome, measure: str) -> float:
 
 
 def _mean_and_margin(values: Sequence[float]) -> str:
-    """Return the mean of some seeds and, if there are several, half its 95 % interval."""
+    """Return the mean of some seeds and, if there are several, half its 95% interval."""
     mean = f"{np.mean(values):.1f}"
     return mean if len(values) == 1 else f"{mean} ± {margin_of_error(np.array(values)):.1f}"
 

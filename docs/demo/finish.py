@@ -26,10 +26,14 @@ def scores_of(run: StoredRun) -> list[str]:
     if run.scale is None:  # on so few instances, the heuristic may not be significantly better than the naive baseline
         return ["–"] * 3
 
+    scores = [score_text(run.summary.first_score), score_text(run.summary.score)]
+    if run.config.agent != "two_stage":
+        return [*scores, "–"]
+
     validation = Validation.of(run.config)
     pretrained = allocenv.load(f"{run.config.problem}_two_stage")
     pretrained_cost = validation(pretrained.policy(validation.problem))[OBJECTIVE]
-    return list(map(score_text, (run.summary.first_score, run.summary.score, run.scale.score(pretrained_cost))))
+    return [*scores, score_text(run.scale.score(pretrained_cost))]
 
 
 def main(folder: Path) -> None:

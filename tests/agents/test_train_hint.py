@@ -21,7 +21,7 @@ from allocenv.problems.storage.readers.write import write_trace
 from tests.support.machines import MACHINES
 from tests.support.paths import DATA
 
-HINT = "Compare it with the baselines: allocenv "
+HINT = "Compare with the baselines: allocenv "
 QUICK_EVALUATION = ("--limit", 1, "--against", "random", "--out", "out")
 
 

@@ -45,7 +45,7 @@ def test_a_run_is_resumed_only_on_the_data_that_it_began_with(cli, fails):
     status, out, _ = cli(*command)
     assert status == 0
     assert out.endswith("--instances OTHER_DATA\n")
-    assert "No verdict, since the agent has seen all of its source" in out
+    assert "No verdict, since all of the data was used for training" in out
     assert cli(*command)[0] == 0
 
     write_snapshots(cli, "days", [2])

@@ -60,8 +60,10 @@ def run_evaluation(cli, trace, *arguments):
 @pytest.mark.slow
 def test_an_evaluation_names_its_rules_and_writes_what_it_shows(cli, trace, tmp_path):
     out = run_evaluation(cli, trace, "--seeds", 2)
-    assert "holds 10% of the data, in front of a SATA SSD (M); moves charged, closed loop" in out
-    assert "a request that causes moves waits for them" in out
+    assert "can hold 10% of the data, in front of a SATA SSD (M). Requests arrive one at a time" in " ".join(
+        out.split()
+    )
+    assert "A request waits for the page moves that it causes" in out
     assert "leaves out a policy's own time to decide." in out
     assert "Measured: the last 200 of 400 requests of t." in (tmp_path / "figures" / "table.md").read_text("utf-8")
     assert "too few for reliable results" in out
@@ -87,6 +89,18 @@ def test_a_trace_that_overloads_the_devices_says_so(cli, trace):
     assert "overloads a device" not in run_evaluation(cli, trace, "--set", "loop=open")
     write_trace(trace_of(np.arange(400), time_us=10 * np.arange(400)), trace, "msr")
     assert "t overloads a device under slow_only" in run_evaluation(cli, trace, "--set", "loop=open")
+
+
+@pytest.mark.slow
+def test_a_burst_that_overloads_a_disk_gets_a_caution_although_the_mean_load_is_low(cli, trace):
+    settings = ("--set", "loop=open", "--set", "devices=H,L")
+    pages = np.random.default_rng(0).integers(10**7, size=400)
+
+    write_trace(trace_of(pages, time_us=100_000 * np.arange(400)), trace, "msr")
+    assert "Caution: on t" not in run_evaluation(cli, trace, *settings)
+
+    write_trace(trace_of(pages, time_us=10_000_000 * (np.arange(400) // 100)), trace, "msr")
+    assert "bursts overload a device" in run_evaluation(cli, trace, *settings)
 
 
 @pytest.mark.slow
@@ -126,7 +140,7 @@ def test_the_plan_has_a_setting_and_commands_for_each_stack(cli, tmp_path):
 
     assert "ZFS L2ARC: not simulated" in out
     assert out.splitlines()[-2].startswith("Recommended: ")
-    assert "H, 10 us a page, caches 20 % of the touched data (8 KiB); slow device M, 37 us." in " ".join(out.split())
+    assert "H, 10 us a page, caches 20% of the touched data (8 KiB); slow device M, 37 us." in " ".join(out.split())
     assert max(len(line) for line in out.splitlines() if not line.startswith(("  ", "Written"))) <= 100
 
 
@@ -137,7 +151,7 @@ def test_a_capacity_may_be_a_size(cli, trace, tmp_path):
 
     status, out, _ = cli("plan", "storage", "--input", trace, "--stack", "lvm", "--fast", "8KiB", "--out", "advice")
     assert status == 0
-    assert "caches 20 % of the touched data (8 KiB)" in " ".join(out.split())
+    assert "caches 20% of the touched data (8 KiB)" in " ".join(out.split())
 
 
 @pytest.mark.slow
@@ -247,7 +261,7 @@ def test_a_fitted_device_can_be_evaluated_on(cli, trace, tmp_path):
     assert "Largest error: mean" in out
 
     out = run_evaluation(cli, trace, "--set", "devices=H,flash.json")
-    assert "(H) holds 10% of the data, in front of the device flash" in " ".join(out.split())
+    assert "(H) can hold 10% of the data, in front of the device flash" in " ".join(out.split())
 
 
 def test_a_synthetic_trace_is_converted_and_described(cli, tmp_path):
@@ -283,7 +297,7 @@ def test_invalid_lines_are_skipped_only_on_request_and_are_counted(cli, fails, t
     [
         (("--instances", "nowhere"), "nowhere: no such file or instance set"),
         (("--against", "lruu"), "did you mean `lru`?"),
-        (("--against", "no_prefetch"), "no_prefetch needs the problem parameters loop="),
+        (("--against", "no_prefetch"), "no_prefetch works only if you set the problem's loop="),
         (("--set", "devices=H,missing.json"), "missing.json: there is no such file"),
         (("--set", "shares=100"), "or sizes such as 100GB or 64GiB; got '100"),
         (("--set", "loop=knot"), "Expected loop"),

@@ -59,7 +59,7 @@ def test_a_file_has_no_more_instances(succeeds):
     out = succeeds("evaluate", "vm", "--instances", "one.json", "--against", "greedy,look_ahead", "--limit", 30)
 
     assert "The limit is 30 instances, but this set has only 1." in out
-    assert "so there is no verdict" in out
+    assert "may not hold on other instances" in out
     assert "--limit" not in out
 
 

@@ -175,8 +175,8 @@ def test_a_declared_bound_gives_the_excess_in_every_format(tmp_path):
     results = allocenv.evaluate(Bounded(), limit=2)
 
     assert results.to_pandas().excess.tolist() == [0.25, 0.25]
-    assert "25.00 %" in str(results)
-    assert "25.00 %" in results.to_markdown()
+    assert "25.00%" in str(results)
+    assert "25.00%" in results.to_markdown()
 
 
 @dataclass

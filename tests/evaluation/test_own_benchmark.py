@@ -35,7 +35,7 @@ def test_the_gap_is_the_mean_of_the_instances_gaps(files):
 
     assert (results.labels, results.methods) == (["small", "tall"], ["resampling", "random", "rule"])
     assert results.to_pandas(per_instance=True).query("method == 'rule'").gap.tolist() == [1, 0]
-    assert "50.00 %" in str(results)
+    assert "50.00%" in str(results)
     assert r"$50.00\,\%$" in latex_table(results)
 
 
@@ -82,7 +82,7 @@ def test_an_implausible_gap_gets_a_caution(files, best, caution):
 def test_with_dead_ends_the_gap_covers_the_valid_plans_and_says_so(files, succeeds):
     problem = replace(registered({"small": 1, "tall": 900}), deadline=500)
 
-    assert "| 100.00 % (1/2) |" in allocenv.evaluate(problem, instances=files, against="rule").to_markdown()
+    assert "| 100.00% (1/2) |" in allocenv.evaluate(problem, instances=files, against="rule").to_markdown()
     succeeds(
         "evaluate", MACHINES, "--instances", files, "--set=deadline=500", "--against=tests.support.machines:fastest"
     )

@@ -78,7 +78,11 @@ def test_an_unfair_test_names_nothing_and_says_why(costs, unfairness):
         (80, 92, "Use mine: it is 20.0% better than the heuristic rule."),
         (92, 92, "Fine-tuning did not help. Use the pretrained agent: it is 8.0% better than the heuristic rule."),
         (91.5, 92, "Fine-tuning brought no clear gain. Use the pretrained agent: it is 8.0% better than the heuristic"),
-        (99.7, 120, "Use the heuristic rule, which is simpler: your agent is 0.3% better, but that counts as a tie."),
+        (
+            99.7,
+            120,
+            "Use the heuristic rule, which is simpler: your agent is 0.3% better, but the difference counts as a tie.",
+        ),
         (114, 120, "Use the heuristic rule: your agent is 14.0% worse."),
     ],
 )

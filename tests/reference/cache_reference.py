@@ -6,7 +6,7 @@ MIN_HITS_FOR_MAIN = 2
 
 
 class SlowS3Fifo:
-    """SOSP 2023, algorithm 1. The ghost queue has 90 % of the capacity, and the small queue at least one page."""
+    """SOSP 2023, algorithm 1. The ghost queue has 90% of the capacity, and the small queue at least one page."""
 
     def __init__(self, capacity: int) -> None:
         self.capacity = capacity

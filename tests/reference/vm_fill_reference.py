@@ -19,7 +19,7 @@ def gpus_in(cluster, amounts):
 
 
 def typical_shapes(cluster):
-    """Return the share of each of the commonest shapes that cover 95 % of the pods with GPUs."""
+    """Return the share of each of the commonest shapes that cover 95% of the pods with GPUs."""
     counts = Counter(shape for shape in cluster.shape_of.tolist() if gpus_in(cluster, cluster.demand[shape, 0]))
 
     def commonest_then_smallest(shape):

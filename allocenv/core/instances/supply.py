@@ -74,7 +74,7 @@ class InstanceList(Generic[T]):
 class InstanceFunction(Generic[T]):
     """A function that generates a new instance for every episode.
 
-    Spaces cannot grow, so they are sized for the largest of `N_PROBES` instances. Along each axis, fewer than 1 % of
+    Spaces cannot grow, so they are sized for the largest of `N_PROBES` instances. Along each axis, fewer than 1% of
     later instances are expected to be larger. These are left out, with a warning.
 
     Args:

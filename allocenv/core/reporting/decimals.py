@@ -35,4 +35,5 @@ def format_number(value: float, decimals: int, options: str = "") -> str:
     The options are those of Python's `format`, such as "+" for a sign and "," to separate thousands.
     """
     notation = f".{decimals}f" if decimals <= MAX_DECIMALS else f".{SIGNIFICANT_DIGITS - 1}e"
-    return format(value, options + notation)
+    is_zero = float(format(value, notation)) == 0  # a tiny negative number would print as -0.0
+    return format(0.0 if is_zero else value, options + notation)

@@ -72,7 +72,7 @@ class Row:
 
 @dataclass(frozen=True)
 class Column:
-    """A column in a problem-specific table: a metric's mean over seeds, plus the half-width of its 95 % interval."""
+    """A column in a problem-specific table: a metric's mean over seeds, plus the half-width of its 95% interval."""
 
     header: str
     metric: str  # a key of `Row.metrics`

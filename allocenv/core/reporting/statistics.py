@@ -1,4 +1,4 @@
-"""Estimates with 95 % confidence intervals, by Student's t. Unlike a bootstrap, it keeps its level on small samples."""
+"""Estimates with 95% confidence intervals, by Student's t. Unlike a bootstrap, it keeps its level on small samples."""
 
 import math
 from collections import defaultdict
@@ -11,13 +11,13 @@ from allocenv.core.types import Array
 
 Values: TypeAlias = Sequence[float] | Array
 
-TAIL = 0.025  # the probability beyond each end of a 95 % interval
+TAIL = 0.025  # the probability beyond each end of a 95% interval
 TIE_TOLERANCE = 1e-12  # a smaller difference is rounding noise
 MIN_EQUAL_DIFFERENCES = 6  # by chance alone, fewer have the same sign more often than one time in twenty
 
 
 class Interval(NamedTuple):
-    """An estimate with its 95 % confidence interval."""
+    """An estimate with its 95% confidence interval."""
 
     mean: float
     low: float

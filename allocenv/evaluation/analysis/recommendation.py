@@ -134,14 +134,13 @@ class _Wording:
         elif agent is None:
             yield f"Use {self._name(chosen)}, since your agent has invalid plans."
         elif agent.objective.mean == chosen.objective.mean:
-            yield f"Use {self._name(chosen)}, which is simpler: your agent ties with it, at a difference of 0%."
-        elif agent.objective.mean > chosen.objective.mean:
-            ending = "" if is_clearly_ahead(self.results, chosen, agent) else " on average"
-            yield f"Use {self._name(chosen)}: your agent is {self._lead(agent, chosen, with_name=False)}{ending}."
+            yield f"Use {self._name(chosen)}, which is simpler: your agent has exactly the same result."
+        elif is_clearly_ahead(self.results, chosen, agent):
+            yield f"Use {self._name(chosen)}: your agent is {self._lead(agent, chosen, with_name=False)}."
         else:
             tie = "is not significant" if has_interval(self.results, agent.method, chosen.method) else "counts as a tie"
             difference = self._lead(agent, chosen, with_name=False)
-            yield f"Use {self._name(chosen)}, which is simpler: your agent is {difference}, but that {tie}."
+            yield f"Use {self._name(chosen)}, which is simpler: your agent is {difference}, but the difference {tie}."
 
     def _fine_tuning_remark(self) -> str:
         """Return a sentence if the user's best agent is fine-tuned but is not clearly ahead of where it began."""

@@ -9,6 +9,7 @@ from typing import Literal, NamedTuple
 import numpy as np
 
 from allocenv.core import Array
+from allocenv.core.reporting.decimals import format_number
 from allocenv.core.reporting.rows import Column, Row
 from allocenv.core.reporting.score import Scale, Verdict, verdict
 from allocenv.core.reporting.statistics import (
@@ -37,7 +38,7 @@ class MetricSummary(NamedTuple):
     """The values of one of a problem's own columns."""
 
     mean: float
-    margin: float  # half the width of the 95 % interval over seeds; 0 if the column shows none
+    margin: float  # half the width of the 95% interval over seeds; 0 if the column shows none
 
 
 @dataclass(frozen=True)
@@ -79,15 +80,14 @@ class GapUnit(NamedTuple):
 
     def number(self, gap: float) -> str:
         """Return a gap in this unit, without the suffix."""
-        text = f"{self.factor * gap:.{self.digits}f}"
-        return text.removeprefix("-") if float(text) == 0 else text  # rounding noise would print as -0.00
+        return format_number(self.factor * gap, self.digits)
 
     def text(self, gap: float) -> str:
-        """Return a gap in this unit, such as `4.20 %`."""
+        """Return a gap in this unit, such as `4.20%`."""
         return self.number(gap) + self.suffix
 
 
-PERCENT = GapUnit(factor=100.0, digits=2, suffix=" %")
+PERCENT = GapUnit(factor=100.0, digits=2, suffix="%")
 USED_TIME_SHARE = 0.9  # an exact solver without a proof has been stopped by its limit if it took this much of it
 ABSOLUTE = GapUnit(factor=1.0, digits=4, suffix="")
 

@@ -150,7 +150,8 @@ def _validate_parameters_suit(problem: Problem, name: str) -> None:
         reason = "greedy tries each decision, and so sees its outcome, unless the problem is `fully_observable`"
         raise ArgumentError(f"`against`: {reason}. Ask for {ORACLE_GREEDY}.")
     if params := spec_of(problem).solver_requirements.get(name) or needed_params(name, problem):
-        raise ArgumentError(f"`against`: {name} needs the problem parameters {', '.join(format_assignments(params))}.")
+        settings = ", ".join(format_assignments(params))
+        raise ArgumentError(f"`against`: {name} works only if you set the problem's {settings}.")
 
 
 def _published_results(problem: Problem, instances: Sequence[Instance]) -> dict[str, SolverSpec]:

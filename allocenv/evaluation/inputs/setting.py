@@ -52,7 +52,7 @@ from allocenv.wrappers.conversion import as_problem
 
 GIVEN_SET = "given"  # the set name for instances passed as objects
 
-BUILT_IN_TEST_INSTANCES = 100  # the fewest for a verdict; with 20, a lead of 10 % on `vm` is not significant
+BUILT_IN_TEST_INSTANCES = 100  # the fewest for a verdict; with 20, a lead of 10% on `vm` is not significant
 
 # Without a limit, a generator draws no more instances than fit into this much memory, which each worker needs again.
 MAX_SET_BYTES = 100_000_000

@@ -127,7 +127,7 @@ def methods_to_plot(summaries: Sequence[MethodSummary]) -> list[str]:
 
 
 def plot_scores(title: str, scores: Mapping[str, Interval], styles: Styles) -> str:
-    """Plot each method's score with its 95 % interval, from the top down."""
+    """Plot each method's score with its 95% interval, from the top down."""
     with _chart(f"scores {title}") as (figure, axes):
         for position, (method, score) in enumerate(scores.items()):
             axes.plot(
@@ -201,7 +201,7 @@ def plot_performance_profiles(results: Results, methods: Sequence[str], styles: 
 def plot_learning_curves(group: CurveGroup, unit: Literal["decisions", "minutes"], styles: Styles) -> str:
     """Plot the curves against the decisions or minutes of training, with their baselines.
 
-    A curve of several seeds shows their mean, and its 95 % interval (Student's t) as a band.
+    A curve of several seeds shows their mean, and its 95% interval (Student's t) as a band.
     """
     with _chart(f"learning {group.setting} {unit}") as (figure, axes):
         _draw_learning_curves(figure, axes, group, unit, styles)

@@ -116,7 +116,7 @@ def learning_curves(runs: Sequence[StoredRun]) -> list[CurveGroup]:
 
 
 def curves_csv(groups: Sequence[CurveGroup]) -> str:
-    """Return a line for each point of each curve. A margin is half the 95 % interval over the seeds."""
+    """Return a line for each point of each curve. A margin is half the 95% interval over the seeds."""
     lines: list[Sequence[object]] = [CSV_HEADER.split(",")]
     for group in groups:
         for curve in group.curves:

@@ -128,7 +128,7 @@ class EvaluationJob:
                 names_by_objective.setdefault(objective, []).append(name)
 
         return [
-            f"Caution: trained for another objective ({objective}), and not expected to do well: {', '.join(names)}."
+            f"Caution: {_were_trained(names)} for another objective ({objective}), so expect poor results here."
             for objective, names in names_by_objective.items()
         ]
 
@@ -145,8 +145,7 @@ class EvaluationJob:
                 names_by_difference.setdefault(difference, []).append(name)
 
         return [
-            f"Caution: {' and '.join(names)} {'was' if len(names) == 1 else 'were'} trained {difference}. "
-            "An agent that is trained with these parameters may do better."
+            f"Caution: {_were_trained(names)} {difference}. An agent trained with these parameters may do better."
             for difference, names in names_by_difference.items()
         ]
 
@@ -283,3 +282,7 @@ class WorkerJob:
 
 def _with_limit(methods: Mapping[str, Method], seconds: float) -> dict[str, Method]:
     return {name: replace(method, limit=seconds) for name, method in methods.items()}
+
+
+def _were_trained(names: Sequence[str]) -> str:
+    return f"{' and '.join(names)} {'was' if len(names) == 1 else 'were'} trained"

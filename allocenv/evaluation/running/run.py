@@ -522,5 +522,5 @@ def _method_notes(job: EvaluationJob, methods: Mapping[str, Method]) -> list[str
 
     batched_names = [name for name, method in methods.items() if method.batch_solvers]
     if batched_names and len(job.setting.instances) > 1:
-        notes.append(f"{', '.join(batched_names)} played many instances at once, which lowers the time for each.")
+        notes.append(f"The times of {', '.join(batched_names)} benefit from running many instances in one batch.")
     return notes

@@ -63,8 +63,7 @@ def score_cell(summary: MethodSummary, results: ResultData) -> Cell:
 
     decimals = score_decimals(summary.score)
     margin = "" if summary.method == results.naive else _margin_text(summary.score, decimals)
-    rounded = round(summary.score.mean, decimals) + 0.0  # never -0.00
-    return Cell("score", format_number(rounded, decimals), summary.score.mean, margin)
+    return Cell("score", format_number(summary.score.mean, decimals), summary.score.mean, margin)
 
 
 def objective_cell(summary: MethodSummary, results: ResultData) -> Cell:
@@ -93,7 +92,7 @@ def excess_cells(summary: MethodSummary, results: ResultData) -> list[Cell]:
     excess = results.excess(summary.objective.mean)
     if excess is None:
         return []
-    return [Cell("excess", f"{100 * excess:.2f} %", excess) if summary.legal else Cell("excess", NO_VALUE, math.nan)]
+    return [Cell("excess", f"{100 * excess:.2f}%", excess) if summary.legal else Cell("excess", NO_VALUE, math.nan)]
 
 
 def comparison_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
@@ -153,10 +152,10 @@ def detail_cells(summary: MethodSummary, results: ResultData, reference: str) ->
     """Return the cells that only the HTML report has room for."""
     unit = gap_unit(results)
     rankings = [
-        Cell(f"win rate against {reference}", f"{100 * summary.win_rate:.0f} %", summary.win_rate),
+        Cell(f"win rate against {reference}", f"{100 * summary.win_rate:.0f}%", summary.win_rate),
         *([] if results.best_known else [gap_cell(summary, results)]),  # otherwise, it is among the main cells
         Cell("IQM of gaps", unit.text(summary.gap_iqm), summary.gap_iqm),
-        Cell("best or tied", f"{100 * summary.best_fraction:.0f} %", summary.best_fraction),
+        Cell("best or tied", f"{100 * summary.best_fraction:.0f}%", summary.best_fraction),
     ]
     if not summary.valid:
         rankings = [cell._replace(text=NO_VALUE) for cell in rankings]

@@ -47,9 +47,9 @@ def _row(summary: MethodSummary, results: ResultData, reference: str) -> list[Ce
 def _note(results: ResultData) -> str:
     sentences = [f"Objective: {results.objective_label}; mean of {count_instances(results)}{origin_ending(results)}."]
     if scale_of(results) is not None:
-        sentences.append(f"Score: 0 is {results.naive}, and 1 is {best_rule(results)}, with which it is paired.")
+        sentences.append(f"Score: 0 is {results.naive}, and 1 is the best heuristic, {best_rule(results)}.")
     if len(results.methods) > 1 and (units := interval_units(results)):
-        sentences.append(f"±: half the 95% interval of a paired difference, over {' and '.join(units)}.")
+        sentences.append(f"± is the 95% confidence interval of a paired difference, over {' and '.join(units)}.")
     if results.best_known and not all(row.legal for row in results.rows):
         sentences.append(PARTIAL_GAP)
     return " ".join(sentences)
@@ -58,7 +58,7 @@ def _note(results: ResultData) -> str:
 def _cell_text(cell: Cell) -> str:
     if cell.number is None or cell.text in ("", NO_VALUE):
         return latex_text(cell.full_text)
-    return "$" + cell.full_text.replace("±", r"\pm").replace(" %", r"\,\%") + "$"  # for a true minus sign
+    return "$" + cell.full_text.replace("±", r"\pm").replace("%", r"\%") + "$"  # for a true minus sign
 
 
 def _line(texts: Iterable[str]) -> str:

@@ -18,6 +18,7 @@ from allocenv.evaluation.analysis.summary import MethodSummary, choose_reference
 from allocenv.evaluation.tables.columns import NO_VALUE, name_cell
 from allocenv.evaluation.tables.text import (
     INTERVAL_SENTENCE,
+    UNDECIDED_SENTENCE,
     cautions,
     describe_warnings,
     markdown_grid,
@@ -204,12 +205,14 @@ def _legend(rows: Sequence[OverviewRow], reference: str) -> list[str]:
         "Arrows point towards better values.",
         INTERVAL_SENTENCE,
     ]
+    if any(method and method.verdict == "undecided" for row in rows for method in (row.agent, row.pretrained)):
+        sentences.append(UNDECIDED_SENTENCE)
     if references:
         names = ", ".join(f"{name} ({problem})" for problem, name in references.items())
         sentences.append(f"{reference.capitalize()}s: {names}.")
     if any(row.pretrained or row.agent.kind == kinds.PRETRAINED for row in rows):
-        sentences.append(f"The pretrained agent ships with allocenv, and is also compared with the {reference}.")
-        sentences.append("We picked it from our own runs, and it often trained for longer.")
+        sentences.append(f"The pretrained agent ships with allocenv and is also compared with the {reference}.")
+        sentences.append("It is the best of our own runs, which were often longer than the default.")
     return sentences
 
 

@@ -50,6 +50,7 @@ from allocenv.utils.display.escaping import markdown_code, markdown_text
 
 CAUTION = "Caution:"  # a note that starts with this is also shown beside the table of several problems
 INTERVAL_SENTENCE = "± is the 95% confidence interval."
+UNDECIDED_SENTENCE = "Undecided means that the difference is not statistically significant."
 PARTIAL_GAP = "A gap with (k/n) covers only the k valid plans of n."
 BEST_KNOWN_ROUNDING = 1e-4  # of published values, as a gap
 
@@ -63,7 +64,7 @@ def print_table(
     """Print the table, its main notes, all warnings and the advice. `names` is for `describe_recommendation`."""
     console = console or report_console()
     console.print(terminal_table(results, reference, console.width))
-    print_lines(console, _terminal_notes(results, console.width))
+    print_lines(console, _terminal_notes(results, reference, console.width))
     if results.columns:
         console.print(_metrics_table(results))
         console.print(results.note, highlight=False)
@@ -74,11 +75,13 @@ def print_table(
     print_lines(console, filter(None, advice))
 
 
-def _terminal_notes(results: ResultData, width: int) -> list[str]:
+def _terminal_notes(results: ResultData, reference: str | None, width: int) -> list[str]:
     """Return the lines under the table: the legend, and what could be misread. Files have more notes."""
     results = results.final()
     sentences = [_describe_scale(results)] if len(results.methods) > 1 else []
     sentences.append(INTERVAL_SENTENCE if len(results.labels) > 1 else _describe_intervals(results))
+    if any(summary.verdict == "undecided" for summary in summarize(results, reference)):
+        sentences.append(UNDECIDED_SENTENCE)
     sentences += [note for note in _result_notes(results) if not note.startswith(CAUTION)]
     return [*wrap_sentences(sentences, width), *cautions(results)]
 
@@ -103,7 +106,12 @@ def terminal_table(results: ResultData, reference: str | None = None, width: int
     for header in ("kind", "time (s)"):
         if wider_console.measure(_rich_table("", rows)).maximum > width:
             rows = [[cell for cell in row if cell.header != header] for row in rows]
-    return _rich_table(table_title(results), rows)
+
+    title = table_title(results)
+    table = _rich_table(title, rows)
+    table.title_justify = "left"
+    table.min_width = min(len(title), width)  # rich wraps a title at the table's width
+    return table
 
 
 def markdown_table(results: ResultData, reference: str | None = None) -> str:
@@ -157,8 +165,7 @@ def legend(results: ResultData, reference: str | None = None) -> list[str]:
 
     sentences = [_describe_scale(results), _describe_intervals(results)]
     if any(summary.verdict == "undecided" for summary in summarize(results, reference)):
-        reference = choose_reference(results, reference)
-        sentences.append(f"Undecided means that the difference to {reference} is not significant.")
+        sentences.append(UNDECIDED_SENTENCE)
     return sentences
 
 
@@ -337,7 +344,7 @@ def _describe_scale(results: ResultData) -> str:
             name for name in dict.fromkeys([*results.rules, results.naive]) if name and not is_valid(results, name)
         ]
         if set(lacking).isdisjoint(results.methods):
-            return f"For a score, add {','.join(lacking)} to --against."
+            return "To get a score, add naive,rule to --against."
         return f"No score: it needs valid results of {', '.join(lacking)}."
     return "No score: the problem has no best heuristic."
 
@@ -345,7 +352,7 @@ def _describe_scale(results: ResultData) -> str:
 def _describe_intervals(results: ResultData) -> str:
     units = interval_units(results)
     if not units:
-        return "A single instance gives no confidence interval, so there is no verdict."
+        return "A single instance gives no confidence interval, so these results may not hold on other instances."
 
     scope = "" if len(results.labels) > 1 else ", which holds only for this instance"
     sentence = f"± is the 95% confidence interval (Student's t) over {' and '.join(units)}{scope}."

@@ -130,7 +130,7 @@ class Storage(Problem[BatchState, Window]):
             is `closed` in mode `placement`. Mode `migration` needs `open`.
         wear_price: the cost of writing to the fastest device, in microseconds per KiB. The default is 0 in mode
             `placement`, and 2 otherwise.
-        guard: whether replays stop an agent from being more than 2 % slower than the slowest device alone; see
+        guard: whether replays stop an agent from being more than 2% slower than the slowest device alone; see
             `guard.py`. Training windows are never guarded, so that an agent sees what its mistakes cost.
         reward: `gain` is what a decision will gain on the later requests of the trace, so that each decision stands
             alone (gamma 0). `saving` is the time saved during the step; replays always give it. Both are in units of

@@ -17,11 +17,12 @@ from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.devices import DEVICES
 from allocenv.problems.storage.simulator.metrics import LATENCY_CURVE, latency_curve
 from allocenv.problems.storage.simulator.simulation import MIN_RELIABLE_REQUESTS
-from allocenv.problems.storage.simulator.system import ACCOUNTING_DESCRIPTIONS
 from allocenv.problems.storage.solvers.registry import linear_weights_for
 
 MAX_LOAD = 1.05  # slightly above 1, to allow for work that is still queued at the end
+MAX_MEAN_LATENCY_US = 100_000  # about ten times what a hard disk takes without a queue
 ALWAYS_PLOTTED = ("slow_only",)
+GUARD_SENTENCE = "A guard steps in if an agent does worse than the slow device alone (guard=true)."
 
 
 def baselines(problem: Storage) -> Baselines:
@@ -71,10 +72,11 @@ def table(problem: Storage, windows: Mapping[str, Window], rows: Sequence[Row]) 
         rows=[_with_decision_time(row, windows[row.instance]) for row in rows],
         columns=_columns(problem),
         caption=(
-            f"{system.description}. Moves {system.accounting}: {ACCOUNTING_DESCRIPTIONS[system.accounting]}. "
-            "Latency is relative to a fast device of unlimited size, and leaves out a policy's own time to decide."
+            f"{system.description}. {system.assumptions} "
+            "Relative latency is 1 for a fast device of unlimited size, and excludes the policy's own computing time."
+            + (f" {GUARD_SENTENCE}" if problem.guard else "")
         ),
-        notes=[*_trace_notes(problem, windows), *_overload_notes(rows)],
+        notes=[*_trace_notes(problem, windows), *(_overload_notes(rows) or _burst_notes(problem, rows))],
     )
 
 
@@ -90,7 +92,7 @@ def draw(problem: Storage, rows: Sequence[Row]) -> dict[str, Picture]:
         return {}
 
     n_points = len(next(iter(curves.values())))
-    figure, (axes,) = panels(f"{label}: {problem.system.description}")
+    figure, (axes,) = panels(f"{label}: {problem.system.description}; accounting={problem.system.accounting}")
     plot_lines(axes, 100 * (np.arange(n_points) + 0.5) / n_points, curves, baseline="slow_only")
 
     axes.set_xlabel("measured requests (%)")
@@ -148,6 +150,20 @@ def _overload_notes(rows: Sequence[Row]) -> list[str]:
         f"Caution: {worst.instance} overloads a device under {methods}: it needs up to {worst.metrics['load']:.1f} "
         "times the time available, so these latencies depend on the length of the trace."
         + _about_others({row.instance for row in overloaded})
+    ]
+
+
+def _burst_notes(problem: Storage, rows: Sequence[Row]) -> list[str]:
+    """Return a note on the trace with the longest queues, since a device may keep up on average but not in bursts."""
+    queued = [row for row in rows if row.metrics["mean_latency_us"] > MAX_MEAN_LATENCY_US]
+    if not queued or problem.system.loop == "closed":
+        return []
+
+    worst = max(queued, key=lambda row: row.metrics["mean_latency_us"])
+    seconds = worst.metrics["mean_latency_us"] / 1e6
+    return [
+        f"Caution: on {worst.instance}, a request takes {seconds:.1f} s on average under {worst.method}, which "
+        "suggests that bursts overload a device." + _about_others({row.instance for row in queued})
     ]
 
 

@@ -11,12 +11,11 @@ from typing import Annotated, NamedTuple
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Outcome
 from allocenv.core.arrays import allocate_arrays
-from allocenv.core.problem.base import ILLEGAL_REWARD
 from allocenv.jit import by_address, kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.model import advance, commit, value_at
 from allocenv.problems.task.params import Params
-from allocenv.problems.task.reward import forecast, team_reward
+from allocenv.problems.task.reward import end_team_step, forecast, team_reward
 from allocenv.problems.task.state import NO_BIN, OPEN, Shape, State
 from allocenv.problems.task.teams.features import N_FEATURES
 from allocenv.problems.task.teams.prices import round_prices
@@ -116,13 +115,7 @@ def step(
             forecast_after = forecast(params, state, row, as_index(NO_BIN), 0.0)
             reward = team_reward(state, row, net_value, forecast_before, forecast_after)
 
-        state.steps_left[row] -= 1
-        state.n_illegal[row] += not is_legal
-
-        out.rewards[row] = reward if is_legal else ILLEGAL_REWARD
-        out.illegal[row] = not is_legal
-        out.terminated[row] = state.is_over[row]
-        out.truncated[row] = state.steps_left[row] <= 0
+        end_team_step(state, row, is_legal, reward, out)
 
 
 @kernel

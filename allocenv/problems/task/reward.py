@@ -11,6 +11,7 @@ time. If that loss came only at the horizon, an agent that discounts it would le
 import numpy as np
 
 from allocenv.core import Outcome
+from allocenv.core.problem.base import ILLEGAL_REWARD
 from allocenv.jit import kernel
 from allocenv.problems.task.instance import TaskInstance
 from allocenv.problems.task.params import Params, travel_times
@@ -29,6 +30,18 @@ def team_reward(state: State, row: int, team_net_value: float, forecast_before: 
     """Return the reward for an action that sends a team which will earn this net value; 0 if it sends none."""
     reward: float = (team_net_value - forecast_before + forecast_after) / state.reward_scale[row]
     return reward
+
+
+@kernel
+def end_team_step(state: State, row: int, is_legal: bool, reward: float, out: Outcome) -> None:
+    """With teams or members as actions, count a step and write its outcome. An illegal action gets the penalty."""
+    state.steps_left[row] -= 1
+    state.n_illegal[row] += not is_legal
+
+    out.rewards[row] = reward if is_legal else ILLEGAL_REWARD
+    out.illegal[row] = not is_legal
+    out.terminated[row] = state.is_over[row]
+    out.truncated[row] = state.steps_left[row] <= 0
 
 
 def service_time(params: Params, instance: TaskInstance) -> float:

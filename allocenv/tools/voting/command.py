@@ -70,4 +70,4 @@ def _print_summary(result: VoteResult, budget: int, console: Console) -> None:
 
     if None not in result.correct:
         n_correct = result.correct.count(True)
-        console.print(f"Equal to the reference answer: {n_correct:,} ({100 * n_correct / n_questions:.1f} %).")
+        console.print(f"Equal to the reference answer: {n_correct:,} ({100 * n_correct / n_questions:.1f}%).")

@@ -41,7 +41,7 @@ def _equal_in_value(first: Any, second: Any, *precision: int) -> bool:
 
     is_percentage = first.has(UnevaluatedExpr) or second.has(UnevaluatedExpr)
     has_decimals = first.has(Float) or second.has(Float)
-    if is_percentage and not has_decimals and first.is_Integer != second.is_Integer:  # 9 % may be written as 9
+    if is_percentage and not has_decimals and first.is_Integer != second.is_Integer:  # 9% may be written as 9
         return True
 
     first = _exact(first)

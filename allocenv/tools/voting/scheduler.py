@@ -12,7 +12,7 @@ from allocenv.tools.voting.ballot import Ballot
 from allocenv.tools.voting.sampling import Sample, SamplingError
 
 MAX_FAILURES_IN_A_ROW = 3  # then the model is taken to be unavailable
-#: If most questions were sampled at once, priorities would have no effect. A quarter costs about 5 % more tokens.
+#: If most questions were sampled at once, priorities would have no effect. A quarter costs about 5% more tokens.
 MAX_BUSY_FRACTION = 0.25
 
 

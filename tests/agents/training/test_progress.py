@@ -20,7 +20,7 @@ def test_the_validations_and_the_baselines_are_rows_of_one_table(cli):
 
     rows = [line for line in err.splitlines() if line.startswith(("  baseline ", "  agent at step "))]
     assert len(rows) == 4
-    assert f"objective   score difference\n{rows[0]}" in err  # no remark stands between the header and the rows
+    assert f"objective   score  vs. heuristic\n{rows[0]}" in err  # no remark stands between the header and the rows
     assert (
         len({(row.index("."), row.index(".", row.index(".") + 1)) for row in rows}) == 1
     )  # the objectives and the scores are aligned

@@ -21,3 +21,7 @@ def test_a_number_of_any_size_is_short_and_keeps_three_digits(exponent):
 )
 def test_only_tiny_numbers_get_an_exponent(value, options, text):
     assert format_number(value, decimals_for([value]), options) == text
+
+
+def test_a_number_that_rounds_to_zero_has_no_minus_sign():
+    assert [format_number(value, 1, "+") for value in (-0.04, -0.06)] == ["+0.0", "-0.1"]

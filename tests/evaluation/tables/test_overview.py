@@ -44,9 +44,11 @@ def test_each_agent_has_a_row_and_the_legend_and_the_advice_come_once():
         "task value ↑ 1.000 4.000 3.000 25.0% ± 317.7 undecided",
         "",
         "Test instances per problem: 2. Arrows point towards better values. ± is the 95% confidence interval.",
+        "Undecided means that the difference is not statistically significant.",
         "Heuristics: rule (vm), rule (task).",
         "vm: Use mine: it is 50.0% better than the heuristic rule.",
-        "task: Use the heuristic rule: your agent is 25.0% worse on average.",
+        "task: Use the heuristic rule, which is simpler: your agent is 25.0% worse, "
+        "but the difference is not significant.",
     ]
 
 

@@ -182,7 +182,7 @@ def test_every_method_is_compared_with_the_best_rule():
         "greedy": "worse",
     }
     assert "mine yours 1.12 ± 0.31 5.500 -0.500 ± 1.242 undecided 0.25" in words_of(SCORED)
-    assert "Undecided means that the difference to rule is not significant." in markdown_table(SCORED)
+    assert "Undecided means that the difference is not statistically significant." in markdown_table(SCORED)
 
 
 def test_another_reference_leaves_the_scores_as_they_are():
@@ -193,7 +193,7 @@ def test_another_reference_leaves_the_scores_as_they_are():
     ("results", "sentence"),
     [
         (results_by_instance(rule=[1, 5], other_rule=[6, 6], greedy=[4, 4]), "the lead of rule over greedy is not"),
-        (results_by_instance(rule=[1, 1.1], greedy=[4, 4]), "For a score, add other_rule to --against."),
+        (results_by_instance(rule=[1, 1.1], greedy=[4, 4]), "To get a score, add naive,rule to --against."),
     ],
 )
 def test_without_a_scale_a_sentence_takes_the_place_of_the_score(results, sentence):
@@ -342,8 +342,8 @@ def test_a_long_name_stays_on_one_line():
 
 
 def test_rounding_noise_does_not_print_as_a_negative_gap():
-    assert PERCENT.text(-1e-17) == "0.00 %"
-    assert PERCENT.text(-0.01) == "-1.00 %"
+    assert PERCENT.text(-1e-17) == "0.00%"
+    assert PERCENT.text(-0.01) == "-1.00%"
 
 
 # Footnotes
@@ -385,8 +385,9 @@ def test_the_terminal_has_only_the_legend_the_notes_that_matter_and_the_advice()
     results = replace(SCORED, details=details, checkpoints={"mine": (CheckpointInfo(True, 9, 9, 9),)})
 
     assert str(results).rpartition("\n\n")[2].splitlines() == [
-        "Score: 0 is greedy, and 1 is the best heuristic, rule. ± is the 95% confidence interval. Read this.",
-        "Use the heuristic rule, which is simpler: your agent is 8.3% better, but that is not significant.",
+        "Score: 0 is greedy, and 1 is the best heuristic, rule. ± is the 95% confidence interval.",
+        "Undecided means that the difference is not statistically significant. Read this.",
+        "Use the heuristic rule, which is simpler: your agent is 8.3% better, but the difference is not significant.",
     ]
     assert all(note in markdown_table(results) for note in ("Read this.", "A detail.", "are reused", "checkpoint"))
 

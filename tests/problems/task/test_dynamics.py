@@ -187,7 +187,7 @@ def test_a_task_that_only_its_owner_could_cover_counts_as_impossible():
 
 
 def test_the_bound_covers_a_peak_just_after_the_decay_begins():
-    """Once the need has shrunk by 0.005 %, the paid entity is not needed, and 99.995 % of the value is earned."""
+    """Once the need has shrunk by 0.005%, the paid entity is not needed, and 99.995% of the value is earned."""
     instance = build_instance(cost=[0, 9], ability=[[99_995], [5]], value=[100_000], need=[[100_000]], slots=1)
 
     assert 99_995 <= upper_bound(PRESET_PARAMS["rbf"], instance) <= 100_000

@@ -51,7 +51,7 @@ def test_the_command_sends_the_settings_and_writes_the_answers(cli, tmp_path):
 
     assert status == 0
     assert "Answered 4 of 4 questions with 95 of 95 tokens" in out
-    assert "Equal to the reference answer: 4 (100.0 %)" in out
+    assert "Equal to the reference answer: 4 (100.0%)" in out
     assert "Warning" not in out
 
     expected = {"model": "m", "temperature": 0, "top_k": 5, "max_tokens": 20, "authorization": f"Bearer {API_KEY}"}

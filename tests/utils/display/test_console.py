@@ -38,7 +38,7 @@ def test_names_are_printed_verbatim(name):
 @pytest.mark.parametrize("width", [80, 100])
 def test_long_names_are_wrapped_and_numbers_are_not(width):
     name = "x" * 90
-    figures = ("0.1234", "+0.0100 to +0.0200", "12.34 %")
+    figures = ("0.1234", "+0.0100 to +0.0200", "12.34%")
     lines = printed(summary_table("title", ("name", "a", "b", "c"), [(name, *figures)]), width=width).splitlines()
 
     assert max(map(len, lines)) <= width

@@ -28,17 +28,17 @@ class ScoreSample(NamedTuple):
 
 
 def mean_of_cut_scores(sample: ScoreSample, seed: int = 0) -> Interval:
-    """Return the mean of all scores, of which those below 0 count as 0, with its 95 % interval."""
+    """Return the mean of all scores, of which those below 0 count as 0, with its 95% interval."""
     return Interval(*map(float, _stratified_bootstrap(cut_means, [sample], seed)))
 
 
 def iqm_of_scores(sample: ScoreSample, seed: int = 0) -> Interval:
-    """Return the mean of the middle half of all scores, with its 95 % interval."""
+    """Return the mean of the middle half of all scores, with its 95% interval."""
     return Interval(*map(float, _stratified_bootstrap(_interquartile_means, [sample], seed)))
 
 
 def score_profile(sample: ScoreSample, thresholds: Array, seed: int = 0) -> tuple[Array, Array, Array]:
-    """Return the fraction of all scores above each of n thresholds, and the ends of its 95 % band; each is [n]."""
+    """Return the fraction of all scores above each of n thresholds, and the ends of its 95% band; each is [n]."""
 
     def fractions_above(samples: Array) -> Array:
         fractions: Array = (samples[..., None] > thresholds).mean(axis=(1, 2))

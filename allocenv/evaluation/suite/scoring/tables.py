@@ -148,7 +148,7 @@ def objectives_grid(results: BenchmarkScores, algorithm: str | None = None) -> G
                 f"{anchors.objective(anchors.usual or 0.0):#.4g}",
                 f"{by_hand:#.4g}",
                 f"{mark}{own:#.4g}",
-                f"{100 * (own - by_hand) / abs(by_hand):+.1f} %",
+                f"{100 * (own - by_hand) / abs(by_hand):+.1f}%",
                 NO_VALUE if anchors.search is None else f"{anchors.objective(anchors.search):#.4g}",
             ]
         )

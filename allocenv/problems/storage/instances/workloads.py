@@ -100,7 +100,7 @@ MSR_LIKE = {
     for name, write_percent, mean_kib, accesses_per_page, unique_pages in _MSR_STATISTICS
 }
 
-# The medians of 106 CloudPhysics workloads (same paper) at a twentieth of their length, and the same with their 95 %
+# The medians of 106 CloudPhysics workloads (same paper) at a twentieth of their length, and the same with their 95%
 # quantile of writes.
 CLOUDPHYSICS_LIKE = {
     "like_cloudphysics_median": Workload(

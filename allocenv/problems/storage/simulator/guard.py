@@ -1,4 +1,4 @@
-"""The guard: it keeps any policy within 2 % of the latency that the slowest device alone would give.
+"""The guard: it keeps any policy within 2% of the latency that the slowest device alone would give.
 
 The guard simulates that baseline alongside, and keeps an account for a period of known length, such as the measured
 half of a trace. A policy may use up the allowance of the whole period in advance, but only as far as it is certain:

@@ -13,7 +13,7 @@ from allocenv.problems.storage.simulator.trace import Trace
 N_SEGMENTS = 64  # the latency curve has a mean for each of this many segments of the measured requests
 LATENCY_CURVE = "latency_us"
 
-# Latencies are counted in a histogram with logarithmic levels, so percentiles are accurate to about 1 %.
+# Latencies are counted in a histogram with logarithmic levels, so percentiles are accurate to about 1%.
 LEVELS_PER_OCTAVE = 32
 N_LEVELS = 32 * LEVELS_PER_OCTAVE
 

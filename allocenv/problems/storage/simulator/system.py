@@ -23,10 +23,16 @@ from allocenv.utils.errors import UserError
 ACCOUNTING = ("charged", "background", "free")
 CHARGED, BACKGROUND, FREE = range(3)
 ACCOUNTING_DESCRIPTIONS = {
-    "charged": "a request that causes moves waits for them",
-    "background": "moves keep devices busy, so that later requests may wait",
-    "free": "moves take no time",
+    "charged": "A request waits for the page moves that it causes",
+    "background": "Page moves run in the background, where they can delay later requests",
+    "free": "Page moves take no time",
 }
+LOOP_DESCRIPTIONS = {
+    "closed": "Requests arrive one at a time",
+    "open": "Requests arrive at their timestamps",
+}
+
+MAX_WEAR_PRICE = 1e6  # a second per KiB; far larger prices would overflow the costs
 
 KINDS = ("tier", "cache")
 DAY_US = 86_400e6
@@ -101,7 +107,7 @@ class System:
 
         if self.accounting not in ACCOUNTING:
             raise UserError(f"Expected accounting among {', '.join(ACCOUNTING)}, got {self.accounting!r}.")
-        if self.loop not in ("open", "closed"):
+        if self.loop not in LOOP_DESCRIPTIONS:
             raise UserError(f"Expected loop `open` or `closed`, got {self.loop!r}.")
         if self.kind not in KINDS:
             raise UserError(f"Expected kind among {', '.join(KINDS)}, got {self.kind!r}.")
@@ -110,8 +116,8 @@ class System:
 
         if not 0 < self.speed < math.inf:
             raise UserError(f"Expected speed > 0, got {self.speed}.")
-        if not 0 <= self.wear_price < math.inf:
-            raise UserError(f"Expected a finite wear_price >= 0, got {self.wear_price}.")
+        if not 0 <= self.wear_price <= MAX_WEAR_PRICE:
+            raise UserError(f"Expected wear_price from 0 to {MAX_WEAR_PRICE:,.0f} µs per KiB, got {self.wear_price}.")
 
     @classmethod
     def from_names(cls, devices: str = "H&M", shares: Sequence[float] | None = None, **options: Any) -> "System":
@@ -139,17 +145,25 @@ class System:
 
     @property
     def description(self) -> str:
-        """The devices and settings in words, such as `An Optane SSD (H) holds 10% of the data, in front of ...`."""
+        """The devices in words, such as `An Optane SSD (H) can hold 10% of the data, in front of ...`."""
         holders = []
         for device, capacity in zip(self.devices[:-1], self.shares, strict=True):
             amount = f"{100 * capacity:g}% of the data" if _is_fraction(capacity) else f"{capacity / 1e9:.4g} GB"
-            holders.append(f"{describe_device(device)} holds {amount}")
+            holders.append(f"{describe_device(device)} can hold {amount}")
 
         text = f"{' and '.join(holders)}, in front of {describe_device(self.devices[-1])}"
-        text += f"; moves {self.accounting}, {self.loop} loop"
-        if self.wear_price > 0:
-            text += f", {self.wear_price:g} µs of wear per KiB written to the fast device"
         return text[0].upper() + text[1:]
+
+    @property
+    def assumptions(self) -> str:
+        """Sentences on how requests arrive, and on what page moves and writes cost."""
+        text = (
+            f"{LOOP_DESCRIPTIONS[self.loop]} (loop={self.loop}). "
+            f"{ACCOUNTING_DESCRIPTIONS[self.accounting]} (accounting={self.accounting})."
+        )
+        if self.wear_price > 0:
+            text += f" Wear costs {self.wear_price:g} µs per KiB written to the fast device."
+        return text
 
     def describe_seeks(self, trace: Trace) -> str:
         """Return a sentence for each disk that says how far it seeks on this trace."""

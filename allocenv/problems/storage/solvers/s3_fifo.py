@@ -1,6 +1,6 @@
 """S3-FIFO: new pages enter a small FIFO queue, and those that are used again move on to a main FIFO queue.
 
-Queue sizes follow libCacheSim: 10 % of the capacity for the small queue, 90 % for the main queue, and 90 % for the
+Queue sizes follow libCacheSim: 10% of the capacity for the small queue, 90% for the main queue, and 90% for the
 ghost queue. Below a capacity of 20, where libCacheSim admits nothing, the small queue holds one page.
 
 Eviction costs more in tiered storage than in a cache: there is no other copy, so the page must be written to a slower

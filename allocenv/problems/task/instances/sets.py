@@ -7,7 +7,7 @@ VERSION = 1  # incremented whenever the contents of a set change
 # Training episodes are seeded with [seed, row], both small numbers, so they never draw these instances.
 HELD_OUT_SEED = 910_000
 TUNING_SEED = 920_000  # of the instances on which the rules are tuned
-N_HELD_OUT = 200  # methods differ by about 1 %, and instances by far more
+N_HELD_OUT = 200  # methods differ by about 1%, and instances by far more
 
 PUBLISHED = "published"
 

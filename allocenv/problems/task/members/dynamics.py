@@ -11,14 +11,13 @@ a team learns to abandon every one, because its first teams lose money.
 """
 
 from allocenv.core import BoolArray, IntArray, Outcome
-from allocenv.core.problem.base import ILLEGAL_REWARD
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.members.estimates import price_task, rank_entities
 from allocenv.problems.task.members.state import Forming, finish_time, is_in_reach, lacking, lacking_size, may_join
 from allocenv.problems.task.model import advance, commit, is_free, travel_time, value_at
 from allocenv.problems.task.params import Params
-from allocenv.problems.task.reward import forecast, team_reward
+from allocenv.problems.task.reward import end_team_step, forecast, team_reward
 from allocenv.problems.task.state import CLOSED, NO_BIN, OPEN, State
 
 #: A team costs more than the fleet's price, which ignores that entities are whole and that each ability must be met.
@@ -127,13 +126,7 @@ def step(params: Params, state: State, forming: Forming, actions: IntArray, out:
             net_value = _act(params, state, forming, row, task_bin, entity)
             reward = team_reward(state, row, net_value, forecast_before, _forecast(params, state, forming, row))
 
-        state.steps_left[row] -= 1
-        state.n_illegal[row] += not is_allowed
-
-        out.rewards[row] = reward if is_allowed else ILLEGAL_REWARD
-        out.illegal[row] = not is_allowed
-        out.terminated[row] = state.is_over[row]
-        out.truncated[row] = state.steps_left[row] <= 0
+        end_team_step(state, row, is_allowed, reward, out)
 
 
 @kernel

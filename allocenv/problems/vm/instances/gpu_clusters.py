@@ -73,7 +73,7 @@ class GpuSource:
     Args:
         n_pms: the number of nodes.
         gridlocked: whether to draw until a cluster is gridlocked; a cluster of very few nodes may never be. Otherwise,
-            up to 30 % of the pods depart from the full cluster.
+            up to 30% of the pods depart from the full cluster.
     """
 
     n_pms: int

@@ -8,7 +8,7 @@ The X-core fragment rate is the fraction of free cores that no X-core VM can use
 cannot fill, because they also need cores and memory (`fill.py`).
 
 The imbalance is the variance of the machines' utilisation, weighted by capacity and averaged over cores and memory. An
-imbalance of 0.01 is a standard deviation of 10 %, the measure of VMware DRS and of OpenStack Watcher's workload
+imbalance of 0.01 is a standard deviation of 10%, the measure of VMware DRS and of OpenStack Watcher's workload
 stabilization. Utilisation is what VMs request; measured CPU load is a third resource if the snapshot has it. The mean
 utilisation is constant, so the variance is a sum of squares minus a constant.
 

@@ -177,7 +177,7 @@ def _draw_pictures(title: str, pass_at: int, rows: Sequence[Row]) -> dict[str, P
     axes.set_xticks(ticks, [str(tick) for tick in ticks])
     axes.minorticks_off()
     axes.set(
-        xlabel="tokens, in mean samples per question", ylabel="accuracy %" if pass_at == 1 else f"pass@{pass_at} %"
+        xlabel="tokens, in mean samples per question", ylabel="accuracy (%)" if pass_at == 1 else f"pass@{pass_at} (%)"
     )
     add_legend(axes)
     return {"accuracy_against_tokens.png": Picture("Accuracy against tokens", figure)}

@@ -113,7 +113,7 @@ def describe_rewards(history: RolloutHistory) -> str:
 
 def _list_prompts(plan: Plan, mask: BoolArray, verdict: str, rate_range: str) -> str:
     prompts = np.flatnonzero(mask)
-    line = f"Probably {verdict} (rate {rate_range} with {100 * VERDICT_CONFIDENCE:g} % probability): {len(prompts)}"
+    line = f"Probably {verdict} (rate {rate_range} with {100 * VERDICT_CONFIDENCE:g}% probability): {len(prompts)}"
 
     if len(prompts) > 0:
         line += ": " + ", ".join(one_line(plan.ids[prompt], MAX_ID_LENGTH) for prompt in prompts[:MAX_LISTED_PROMPTS])

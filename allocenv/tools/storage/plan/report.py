@@ -149,7 +149,7 @@ def _describe_assumptions(plan: Plan) -> str:
     trace = plan.trace
     fast, slow = plan.system.devices
     fraction = plan.cache_fraction or plan.cache_pages / trace.n_pages
-    capacity = f"{100 * fraction:.3g} % of the touched data ({format_size(plan.cache_pages * trace.page_bytes)})"
+    capacity = f"{100 * fraction:.3g}% of the touched data ({format_size(plan.cache_pages * trace.page_bytes)})"
     arrival = "at their timestamps" if plan.system.loop == "open" else "one at a time, ignoring their timestamps"
 
     return (

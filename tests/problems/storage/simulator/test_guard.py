@@ -1,4 +1,4 @@
-"""The guard keeps any agent within 2 % of the slowest device alone."""
+"""The guard keeps any agent within 2% of the slowest device alone."""
 
 import numpy as np
 import pytest

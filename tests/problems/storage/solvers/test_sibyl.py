@@ -76,7 +76,7 @@ def test_the_stored_transitions_match_the_reference(accounting):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_sibyl_learns_not_to_promote_pages_that_are_evicted_before_their_next_use(seed):
-    """A promotion adds a write and an eviction to the read. Exploration alone promotes 2.5 % of the requests."""
+    """A promotion adds a write and an eviction to the read. Exploration alone promotes 2.5% of the requests."""
     summary = summary_after_learning(fast_share=0.01, seed=seed)
 
     assert summary.promoted / N_MEASURED_REQUESTS < 0.1

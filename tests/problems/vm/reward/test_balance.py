@@ -39,7 +39,7 @@ def search(cluster, max_moves):
 def test_imbalance_is_the_variance_of_utilisation():
     cluster = cluster_of((10, [8]), (10, [2]))
 
-    # At 80 % and 20 %, the standard deviation is 0.3 for cores and 0 for memory. The two variances are averaged.
+    # At 80% and 20%, the standard deviation is 0.3 for cores and 0 for memory. The two variances are averaged.
     assert objective_of(cluster, compiled_objective_of(cluster, "balance")) == pytest.approx(0.3**2 / 2)
 
 

@@ -97,7 +97,7 @@ def test_the_kernels_agree_with_the_reference(trace, rule, devices, accounting, 
 
 
 def mean_latency(trace, rule=None, accounting="charged", **options):
-    """Return the mean latency with a cache for 10 % of the pages."""
+    """Return the mean latency with a cache for 10% of the pages."""
     system = System.from_names("H&M", accounting=accounting, kind="cache", **options)
     return measure_second_half(trace, system, CachePolicy(rule or AdmissionRule())).mean
 
