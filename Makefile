@@ -94,7 +94,7 @@ DETAILS := $(addprefix tools/,vm storage missions) $(addprefix problems/,vm/read
 
 test: $(TEST_MARK)  ## the fast tests of every problem, agent and command; ARGS='tests/problems/vm' for all fast ones of a folder
 	$(PYTEST) -m 'not slow and not data' $(or $(ARGS),tests $(addprefix --ignore=tests/,$(DETAILS)))
-	@echo 'Left out: most trainings, details of solvers, readers and tools, Ray clusters, browsers, servers, the notebooks and real data.'
+	@echo 'Left out: most training runs, details of solvers, readers and tools, Ray clusters, browsers, servers, the notebooks and real data.'
 	@echo '`make test-all` runs them too.'
 
 test-all: setup  ## all tests and the notebooks; ARGS='-m data' for only those that need real data
