@@ -212,7 +212,7 @@ def _legend(rows: Sequence[OverviewRow], reference: str) -> list[str]:
         sentences.append(f"{reference.capitalize()}s: {names}.")
     if any(row.pretrained or row.agent.kind == kinds.PRETRAINED for row in rows):
         sentences.append(f"The pretrained agent ships with allocenv and is also compared with the {reference}.")
-        sentences.append("It is the best of our own runs, which were often longer than the default.")
+        sentences.append("We selected it from our own runs, many of which were longer than the default.")
     return sentences
 
 
