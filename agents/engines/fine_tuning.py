@@ -130,7 +130,7 @@ def _with_split(adapted: Adapted, planners_params: PlannersParams) -> Adapted:
         note = f"Training with {chosen}, as `allocenv plan` would choose for these files." if params else ""
 
     entries = {**{PARAMS_PREFIX + name: value for name, value in params.items()}, **split.settings}
-    description = f"Held out for the test: {split.held_out}. {split.note}" if split.held_out else split.note
+    description = f"Held out for testing: {split.held_out}. {split.note}" if split.held_out else split.note
     return adapted.adding(entries, description.strip(), note)._replace(held_out=split.held_out)
 
 

@@ -23,7 +23,7 @@ BASELINE_REMARKS = {
     "naive": "naive baseline",
     "rule": "best heuristic",
     "learned": "a pretrained policy",
-    "ceiling": "shows how much there is to gain",
+    "ceiling": "an upper reference",
     "exact": "the proven optimum",
     BOUND: "no policy can beat this",
 }

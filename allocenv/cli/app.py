@@ -100,7 +100,9 @@ plan = _add_group(
 )
 plan.callback()(_end_search_on_interrupt)
 
-check = _add_group(app, "check", "Check a custom problem (module:Class) for errors, or a VM plan on newer data.")
+check = _add_group(
+    app, "check", "Check a custom problem (module:Class) for errors, or whether a VM plan is still valid."
+)
 check.callback()(_end_search_on_interrupt)
 
 export = _add_group(app, "export", "Export a trained agent, as weights or as ONNX, or an example to edit.")

@@ -105,10 +105,10 @@ def benchmark_command(
 
     print_results(results, console)
     folder = results_folder(out, quick, validation, budget)
-    typer.echo(f"Written in {folder}: the plot scores.png, table.md, results.json, and scores.npz for rliable.")
+    typer.echo(f"Saved scores.png, table.md, results.json and scores.npz (for rliable) in {folder}.")
     if tasks != "all":
         typer.echo(
-            "These cover only --tasks. Without that option and without algorithms, the whole folder is reported."
+            "They cover only the selected tasks. For all saved results, repeat without an algorithm and --tasks."
         )
     if failures:
         raise typer.Exit(1)

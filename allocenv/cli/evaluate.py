@@ -72,8 +72,8 @@ def evaluate_episodes(
 
     evaluations = [results] if isinstance(results, allocenv.Results) else list(results.problems.values())
     if folders := [out] if out else [each.folder for each in evaluations if each.folder]:
-        where = f"Written: {folders[0]}" if len(folders) == 1 else "The results are saved beside the runs"
-        typer.echo(f"{where}. For a page with charts: {_compare_command(folders, problems_or_runs)}")
+        where = f"Written: {folders[0]}" if len(folders) == 1 else "The results are saved next to the runs"
+        typer.echo(f"{where}. For a report with charts, run: {_compare_command(folders, problems_or_runs)}")
     elif len(evaluations) > 1:
         typer.echo("To keep every baseline's results and the pictures for a report, add --out FOLDER.")
 

@@ -90,9 +90,9 @@ def export_onnx(
     if not isinstance(agent, TrainedAgent):
         raise UserError(f"{run}: expected a run of `allocenv train`.")
 
-    typer.echo("Tracing the policy, and playing episodes through the file. This can take a minute.")
+    typer.echo("Exporting the policy and testing the file on a few episodes. This can take a minute.")
     n_decisions = onnx_file.export_onnx(agent, out)
-    typer.echo(f"Written: {out}. It has agreed with the agent in all of {n_decisions:,} decisions.")
+    typer.echo(f"Written: {out}. It agreed with the agent in all {n_decisions:,} decisions.")
 
 
 def export_example(
@@ -117,4 +117,4 @@ def export_example(
         raise UserError(f"{out} exists, and may hold your changes. Delete it, or choose another file with --out.")
 
     write_atomically(out, (files(example.package) / example.file).read_bytes())
-    typer.echo(f"Written: {out}. To try it, in its folder: {example.command.format(module=out.stem)}")
+    typer.echo(f"Written: {out}. To try it, run this in the same folder: {example.command.format(module=out.stem)}")

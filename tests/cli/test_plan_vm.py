@@ -43,8 +43,8 @@ def test_every_snapshot_format_can_be_planned(cli, tmp_path, name, named):
 
     message = {
         "kubernetes": "0 of 1 pending pods can be scheduled",
-        "openb": "machines emptied by",
-        "table": "machines emptied by",
+        "openb": "machines emptied with",
+        "table": "machines emptied with",
     }
     assert message.get(name, f"{plan.before:.4f}") in out
     assert f"Written: {Path('here/plan.json')}" in out
@@ -54,7 +54,7 @@ def test_every_snapshot_format_can_be_planned(cli, tmp_path, name, named):
 def test_the_report_gives_the_gain_and_the_reason(cli):
     _, out, _ = cli("plan", "vm", "--input", BYTEDANCE, *QUICK)
     # Free on the active machines: 30, 34 and 43.5 cores, 5 chunks; then 34, 34 and 39.5, 6: 1 - 96 / 107.5.
-    assert "0.2558 -> 0.1070 by 1 move;" in out
+    assert "goes from 0.2558 to 0.1070 with 1 move." in out
     assert "completes a free 16-core chunk" in out
 
 
@@ -125,6 +125,6 @@ def test_a_broken_snapshot_is_one_line_that_names_the_place(fails, tmp_path):
 def test_a_generated_snapshot_can_be_planned(cli, tmp_path):
     status, out, _ = cli("data", "generate", "vm", "--out", "made.json", "--machines", 6)
     assert status == 0
-    assert "6 PMs" in out
+    assert "6 machines" in out
     assert read_cluster(tmp_path / "made.json").n_pms == 6
     assert cli("plan", "vm", "--input", "made.json", *QUICK)[0] == 0

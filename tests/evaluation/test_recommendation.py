@@ -75,15 +75,16 @@ def test_an_unfair_test_names_nothing_and_says_why(costs, unfairness):
 @pytest.mark.parametrize(
     ("mine", "pretrained", "sentence"),
     [
-        (80, 92, "Use mine: it is 20.0% better than the heuristic rule."),
+        (80, 92, "Fine-tuning helped: the new agent is 13.0% better than the pretrained agent. Use mine: it is 20.0%"),
         (92, 92, "Fine-tuning did not help. Use the pretrained agent: it is 8.0% better than the heuristic rule."),
         (91.5, 92, "Fine-tuning brought no clear gain. Use the pretrained agent: it is 8.0% better than the heuristic"),
         (
             99.7,
             120,
+            "Fine-tuning helped: the new agent is 16.9% better than the pretrained agent. "
             "Use the heuristic rule, which is simpler: your agent is 0.3% better, but the difference counts as a tie.",
         ),
-        (114, 120, "Use the heuristic rule: your agent is 14.0% worse."),
+        (114, 110, "Fine-tuning did not help. Use the heuristic rule: your agent is 14.0% worse."),
     ],
 )
 def test_the_sentence_has_the_method_and_a_percentage(mine, pretrained, sentence):

@@ -101,7 +101,7 @@ def test_the_command_prints_one_table_and_its_report_opens_with_that(runs, succe
     assert "value_per_token" in out
     assert "look_ahead" in out
 
-    _, *arguments = shlex.split(out.rpartition("charts: ")[2])
+    _, *arguments = shlex.split(out.rpartition("charts, run: ")[2])
     table = re.search(r"^problem .*Test instances per problem: 2", out, re.M | re.S)[0]
     assert table in succeeds(*arguments)
 

@@ -189,4 +189,4 @@ def generate_command(
 
     cluster = calibrated_cluster(machines, np.random.default_rng(seed), CALIBRATIONS[kind])
     write_atomically(out, write_bytedance(cluster))
-    typer.echo(f"Written: {out} ({cluster.n_pms} PMs, {cluster.n_vms} VMs)")
+    typer.echo(f"Written: {out} ({cluster.n_pms} machines, {cluster.n_vms} VMs)")

@@ -143,7 +143,7 @@ class _Wording:
             yield f"Use {self._name(chosen)}, which is simpler: your agent is {difference}, but the difference {tie}."
 
     def _fine_tuning_remark(self) -> str:
-        """Return a sentence if the user's best agent is fine-tuned but is not clearly ahead of where it began."""
+        """Return a sentence on whether fine-tuning has helped the user's best agent, if that is fine-tuned."""
         agent = self.best_by_effort.get(_NEW)
         checkpoints = self.results.checkpoints.get(agent.method, ()) if agent else ()
         if agent is None or not checkpoints or not checkpoints[0].has_init:
@@ -152,8 +152,11 @@ class _Wording:
             return "Fine-tuning did not help."
 
         start = self.best_by_effort.get(_PRETRAINED if checkpoints[0].is_from_pretrained else _INITIAL)
-        if start is None or is_clearly_ahead(self.results, agent, start):
+        if start is None:
             return ""
+        if is_clearly_ahead(self.results, agent, start):
+            return f"Fine-tuning helped: the new agent is {self._lead(agent, start)}."
+
         is_ahead = agent.objective.mean < start.objective.mean
         return "Fine-tuning brought no clear gain." if is_ahead else "Fine-tuning did not help."
 

@@ -96,7 +96,7 @@ def compare_folders(
         print_evaluations(console, [evaluation.results for evaluation in evaluations], reference)
 
     print_lines(console, [f"Skipped: {error}" for error in contents.errors])
-    print_lines(console, [f"Written: {', '.join(map(str, files))}. Open the first in a browser."])
+    print_lines(console, [f"Written: {', '.join(map(str, files))}. Open the HTML file in a browser."])
 
 
 def read_curves(folders: Sequence[Path]) -> list[CurveGroup]:
@@ -209,7 +209,8 @@ def _training_table(groups: Sequence[CurveGroup]) -> Table:
 
     headers = ("run", "objective", "result", "best heuristic", "score", "minutes")
     origins = " and ".join(sorted({group.origin for group in groups}))
-    return summary_table(f"Validation results of the runs ({origins})", headers, rows)
+    caption = "Score: 0 is the naive baseline, and 1 is the best heuristic."
+    return summary_table(f"Validation results of the runs ({origins})", headers, rows, caption)
 
 
 def _training_row(problem: str, group: CurveGroup, curve: LearningCurve) -> list[str]:

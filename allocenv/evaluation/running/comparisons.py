@@ -55,15 +55,15 @@ class RowProgress:
         """Show a row that has just arrived."""
         self._n_finished += 1
         objective = self.label.natural(row.objective)
-        outcome = f"reached the objective {objective:.5g}" if row.legal else "found no valid plan"
-        self._show(f"{row.method} {outcome} on {row.instance} in {row.wall:.2f} s", self._n_finished)
+        outcome = f"objective {objective:.5g}" if row.legal else "no valid plan"
+        self._show(f"evaluated {row.method} on instance {row.instance} ({outcome}, {row.wall:.2f} s)", self._n_finished)
 
     def show_step(self, n_episodes: int, step: int, expected_steps: int) -> None:
         """Show how far a batch of episodes in this process has got, if nothing else has been shown for a while."""
         if time.monotonic() - self._shown_at >= STEP_REPORT_SECONDS:
-            episodes = "an episode" if n_episodes == 1 else f"{n_episodes} episodes"
+            episodes = "an episode" if n_episodes == 1 else f"a batch of {n_episodes} episodes"
             fraction = min(step / expected_steps, 1.0)
-            self._show(f"playing {episodes}, now at step {step:,}", self._n_finished + n_episodes * fraction)
+            self._show(f"evaluating {episodes} (step {step:,})", self._n_finished + n_episodes * fraction)
 
     def _show(self, text: str, n_finished: float) -> None:
         self._shown_at = time.monotonic()

@@ -127,7 +127,7 @@ def run_evaluation(
                 progress.show_row(row)
 
             on_failure.callback(_rescue, finished, results, runner, reused_rows)
-            show_progress("playing the first episodes", 0.0)
+            show_progress("starting the evaluation", 0.0)
             with reporting_steps(progress.show_step):
                 rows = _complete_rows(job, runner, engine, reused_rows, listener, cache)
             baseline_cache.write(rows)

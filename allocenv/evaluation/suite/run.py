@@ -18,6 +18,8 @@ from allocenv.utils.errors import ArgumentError, InputError, UserError, one_line
 from allocenv.utils.files.ownership import set_aside
 from allocenv.utils.processes.pool import run_tasks
 
+FIRST_RUN_NOTE = "The first run on each task also compiles its environment and evaluates the baselines."
+
 _FOLDER_NAME = re.compile(r"\w[\w.+-]{0,59}")
 
 
@@ -85,7 +87,7 @@ def run_suite(
         engine = EngineOptions(processes=1)
 
     n_runs = len(waiting)
-    log(f"Runs to do: {n_runs}. Each trains and then tests. The first on a task also compiles, and plays baselines.")
+    log(f"Starting {n_runs} {'run' if n_runs == 1 else 'runs'}. {FIRST_RUN_NOTE}")
     with progress_bar(console) as show_progress, engine.pool(job, n_tasks=n_runs) as pool:
         show_progress(_describe(waiting[0]), 0.0)
 

@@ -133,14 +133,17 @@ def verdict_text(row: OverviewRow, method: MethodSummary | None, with_margin: bo
 
     percent = in_percent(method.difference, row.reference.objective.mean, row.results.objective_label)
     difference, unit = (percent, "%") if percent else (method.difference, "")
+    mean = percent.mean if percent else row.results.objective_label.natural(difference.mean)
 
     is_significant = method.verdict in ("better", "worse")
-    decimals = decimals_to_show(difference.mean, 1) if is_significant else 1  # such a difference never reads as zero
-    if method.verdict is None:
-        return f"{format_number(difference.mean, decimals, '+')}{unit}"
-
+    decimals = decimals_to_show(mean, 1) if is_significant else 1  # such a difference never reads as zero
     margin = format_margin(difference, decimals) if with_margin else ""
-    return f"{format_number(abs(difference.mean), decimals)}{unit}{margin} {method.verdict}"
+    if is_significant:
+        return f"{format_number(abs(mean), decimals)}{unit}{margin} {method.verdict}"
+
+    # No word gives the direction here, so the sign does.
+    signed = f"{format_number(mean, decimals, '+')}{unit}"
+    return signed if method.verdict is None else f"{signed}{margin}, {method.verdict}"
 
 
 def describe_result(row: OverviewRow) -> str:
@@ -195,14 +198,11 @@ def _objective_text(row: OverviewRow, method: MethodSummary | None) -> str:
 
 def _legend(rows: Sequence[OverviewRow], reference: str) -> list[str]:
     """Return the sentences that say what the data is, and explain the columns."""
-    results = {row.problem: row.results for row in rows}
-    sizes = _usually({problem: f"{len(each.labels):,}" for problem, each in results.items()})
-    origins = _usually({problem: each.origin for problem, each in results.items()})
     references = {row.problem: row.reference.method for row in rows if row.has_reference}
 
     sentences = [
-        f"Test instances per problem: {sizes}" + (f", from {origins}." if origins else "."),
-        "Arrows point towards better values.",
+        _describe_data({row.problem: row.results for row in rows}),
+        "↑ means higher is better, and ↓ means lower is better.",
         INTERVAL_SENTENCE,
     ]
     if any(method and method.verdict == "undecided" for row in rows for method in (row.agent, row.pretrained)):
@@ -214,6 +214,20 @@ def _legend(rows: Sequence[OverviewRow], reference: str) -> list[str]:
         sentences.append(f"The pretrained agent ships with allocenv and is also compared with the {reference}.")
         sentences.append("We selected it from our own runs, many of which were longer than the default.")
     return sentences
+
+
+def _describe_data(results: Mapping[str, ResultData]) -> str:
+    """Return a sentence with the number of each problem's test instances, and their origin."""
+    sizes = {problem: f"{len(each.labels):,}" for problem, each in results.items()}
+    origins = {each.origin for each in results.values()}
+    if len(origins) > 1:
+        parts = [
+            f"{sizes[problem]} for {problem} ({each.origin or 'unknown origin'})" for problem, each in results.items()
+        ]
+        return f"Test instances: {', '.join(parts)}."
+
+    (origin,) = origins
+    return f"Test instances per problem: {_usually(sizes)}" + (f", from {origin}." if origin else ".")
 
 
 def _usually(values: Mapping[str, str]) -> str:

@@ -27,8 +27,8 @@ COLUMNS = (
     Column("largest group", "largest_group", digits=0, interval=False, brief=False),
 )
 CAPTION = (
-    "The value is a proxy for what a model learns. Effective gradients, the measure of Knapsack RL, are the rollouts "
-    "in groups with both outcomes."
+    "Value is a proxy for how much a language model would learn from the rollouts. Effective gradients, a metric from "
+    "the Knapsack RL paper, is the percentage of rollouts whose group has both correct and incorrect answers."
 )
 
 

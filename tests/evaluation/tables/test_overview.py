@@ -41,9 +41,10 @@ def test_each_agent_has_a_row_and_the_legend_and_the_advice_come_once():
     assert header == "problem objective naive heuristic yours vs. heuristic"
     assert lines == [
         "vm cost ↓ 4.000 2.000 1.000 50.0% ± 6.4 better",
-        "task value ↑ 1.000 4.000 3.000 25.0% ± 317.7 undecided",
+        "task value ↑ 1.000 4.000 3.000 -25.0% ± 317.7, undecided",
         "",
-        "Test instances per problem: 2. Arrows point towards better values. ± is the 95% confidence interval.",
+        "Test instances per problem: 2. ↑ means higher is better, and ↓ means lower is better.",
+        "± is the 95% confidence interval.",
         "Undecided means that the difference is not statistically significant.",
         "Heuristics: rule (vm), rule (task).",
         "vm: Use mine: it is 50.0% better than the heuristic rule.",
@@ -73,17 +74,17 @@ def test_markdown_and_pandas_have_the_same_rows():
 
     assert (task.reference_objective, task.objective) == (4, 3)
     assert task.percent_low < task.percent == pytest.approx(-25)
-    assert "| task | value ↑ | 1.000 | 4.000 | 3.000 | 25.0% ± 317.7 undecided |" in (together(VM, TASK).to_markdown())
+    assert "| task | value ↑ | 1.000 | 4.000 | 3.000 | -25.0% ± 317.7, undecided |" in (
+        together(VM, TASK).to_markdown()
+    )
 
 
 def test_a_problem_shows_its_parameters_only_if_it_has_several_settings():
     evaluations = together(VM, replace(VM, name_ending="-n_pms=20"), replace(TASK, name_ending="-n_tasks=5"))
 
-    assert [line.split()[0] for line in lines_of(evaluations) if "↓" in line or "↑" in line] == [
-        "vm",
-        "vm-n_pms=20",
-        "task",
-    ]
+    _, _, *lines = lines_of(evaluations)
+
+    assert [line.split()[0] for line in lines[: lines.index("")]] == ["vm", "vm-n_pms=20", "task"]
 
 
 def test_without_an_agent_of_the_user_the_row_is_the_pretrained_one():

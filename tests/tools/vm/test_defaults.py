@@ -201,7 +201,7 @@ def test_broken_rules_are_listed_first_and_repaired(tmp_path, case, rule, expect
 
     assert result.is_complete
     assert rule in report.strip().splitlines()[1]
-    assert "no bound known" in report
+    assert "We do not know how far this is from the optimum." in report
 
     plan = read_plan(tmp_path / "plan")
     assert routes(plan) == expected

@@ -25,7 +25,7 @@ def test_a_move_limit_that_is_in_the_way_is_named_with_one_that_would_do():
     report = str(plan_for(CASES / "many_pods.json"))
 
     assert "Nothing to be gained" not in report
-    assert "--max-moves 50 is in the way. With --max-moves 60: 1 of 3 machines emptied by 60 moves." in report
+    assert "--max-moves 50 is in the way. With --max-moves 60: 1 of 3 machines emptied with 60 moves." in report
     assert len(plan_for(CASES / "many_pods.json", max_moves=60).document.emptied) == 1
 
 

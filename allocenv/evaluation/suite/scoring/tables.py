@@ -18,14 +18,15 @@ from allocenv.utils.display.escaping import markdown_text
 NO_VALUE = "–"
 STALE = "†"
 REFERENCES = ["heuristic", "search", "oracle"]
-OBJECTIVES_TITLE = "Mean objectives on the synthetic test data (↓: lower is better)"
+OBJECTIVES_TITLE = "Mean objectives on the synthetic test data (↑ higher or ↓ lower is better)"
 MAX_HEADER_WIDTH = 48  # of the algorithms' columns in one terminal table; further ones get another
 MIN_COLUMN_WIDTH = 6
 COLUMN_GAP = 3
 
 SHORT_LEGEND = (
-    "On each task, the naive baseline scores 0 and the reference 1; --list names both.",
-    "Intervals are too narrow with three seeds or fewer. table.md explains the columns.",
+    "On each task, the naive baseline scores 0 and the reference method scores 1. --list names both.",
+    "Usual practice is the naive baseline, except in storage, where it is an LRU cache.",
+    "Use at least four seeds for reliable confidence intervals. See table.md for the other columns.",
 )
 
 
@@ -159,12 +160,12 @@ def _legend(results: BenchmarkScores) -> list[str]:
     lines = [
         "On each task, the naive baseline scores 0 and the reference 1.",
         "The reference is a heuristic or a tuned linear policy; `allocenv benchmark --list` names it.",
-        "The column heuristic is our best handwritten rule. Search is the best method that we",
-        "know without the future, and an oracle sees the future, so no agent can be expected to reach it.",
+        "The heuristic column shows our best handwritten rule. Search is our best method that",
+        "does not see the future, and an oracle sees the future, so no agent can be expected to reach it.",
         "The ranking is by the mean of all scores, where those below 0 count as 0. IQM, the interquartile",
         "mean, is that of their middle half. P(beats X) is the chance of a higher score than X on a random",
         "task, however small the lead. Intervals are over seeds and test instances. They need two seeds,",
-        "and are too narrow with three or fewer. CPU minutes are the training time of one seed.",
+        "and understate the uncertainty with three or fewer. CPU minutes are the training time of one seed.",
     ]
     if REAL in results.tracks:
         lines.append("No agent trains on the real or published data, but we studied it while designing the generators.")

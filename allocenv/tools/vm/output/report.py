@@ -90,8 +90,14 @@ def plan_table(plan: Plan, max_rows: int = MAX_ROWS) -> Table:
         texts = _move_texts(move, has_cells=has_cells, has_reasons=has_reasons, domain=domain)
         table.add_row(str(move.order), str(move.wave), *(Text(text) for text in texts))  # names are not markup
 
+    notes = ["Moves in the same wave can run at the same time."]
+    if has_cells:
+        notes.append("The numbers after a machine are its NUMA nodes or GPUs.")
     if len(plan.moves) > max_rows:
-        table.caption = f"and {len(plan.moves) - max_rows} more: see plan.csv"
+        notes.append(f"For {len(plan.moves) - max_rows} more, see plan.csv.")
+
+    table.caption = " ".join(notes)
+    table.caption_justify = "left"
     return table
 
 

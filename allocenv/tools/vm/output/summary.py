@@ -7,12 +7,15 @@ from allocenv.tools.vm.plan.transfers import MIN_GAIN
 from allocenv.tools.vm.planner import SnapshotPlan
 
 PROVEN_GAP = 1e-6  # a gap to the bound below this fraction of the price counts as proven optimal
+NO_BOUND = "We do not know how far this is from the optimum."
 
 
 def summary_line(planned: SnapshotPlan) -> str:
     """Return the line with what the plan achieves, what is proven about it, its solver and its time."""
-    solver = f", found by {planned.document.found_by}" if planned.document.moves else ""
-    return f"{achievement(planned)}; {_guarantee(planned)}{solver}; {planned.result.seconds:.2f} s."
+    outcome = achievement(planned)
+    solver = f" with {planned.document.found_by}" if planned.document.moves else ""
+    timing = f"Planning took {planned.result.seconds:.2f} s{solver}."
+    return f"{outcome[0].upper()}{outcome[1:]}. {_guarantee(planned)} {timing}"
 
 
 def agent_line(planned: SnapshotPlan, name: str) -> str:
@@ -65,13 +68,13 @@ def _objective_outcome(planned: SnapshotPlan) -> str:
     if plan.objective == "pending":
         return _placement_outcome(planned)
     if plan.drain:
-        return f"{len(plan.drained)} of {len(plan.drain)} machines to drain emptied by {moves}"
+        return f"{len(plan.drained)} of {len(plan.drain)} machines to drain emptied with {moves}"
     if planned.savings is not None and plan.price:
         savings = plan.price[0] - plan.price[-1]
-        return f"{_emptied_text(planned)} by {moves}: saves {savings:.2f} of {plan.price[0]:.2f} an hour"
+        return f"{_emptied_text(planned)} with {moves}, which saves {savings:.2f} of {plan.price[0]:.2f} an hour"
 
     if plan.moves:
-        return f"{_objective_change(planned)} by {moves}"
+        return f"{_objective_change(planned)} with {moves}"
     if plan.violations:
         return f"no move found: {_unchanged_state(planned)}"
     if planned.limit:
@@ -103,11 +106,11 @@ def _objective_change(planned: SnapshotPlan) -> str:
     if plan.objective == "empty":
         return _emptied_text(planned)
     if plan.objective == "balance":
-        return (
-            f"standard deviation of the machines' use {_deviation_text(plan.before)} -> {_deviation_text(plan.after)}"
-        )
+        before, after = _deviation_text(plan.before), _deviation_text(plan.after)
+        return f"the standard deviation of the machines' use goes from {before} to {after}"
 
-    change = f"{plan.objective} {plan.before:.4f} -> {plan.after:.4f}"
+    before, after = f"{plan.before:.4f}", f"{plan.after:.4f}"
+    change = f"the objective {plan.objective} ({planned.problem.minimises}) goes from {before} to {after}"
     return f"{_emptied_text(planned)}: {change}" if plan.emptied else change
 
 
@@ -127,33 +130,33 @@ def _deviation_text(variance: float) -> str:
 
 
 def _guarantee(planned: SnapshotPlan) -> str:
-    """Return what is proven about the plan, for the cluster's own rules."""
+    """Return a sentence on what is proven about the plan, for the cluster's own rules."""
     plan = planned.document
     result = planned.result
 
     is_drained = plan.drain and len(plan.drained) == len(plan.drain)
     if is_drained and all(move.from_pm in plan.drain for move in plan.moves):
-        return "no fewer moves are possible"  # only VMs that have to leave are moved, once each
+        return "No plan needs fewer moves."  # only VMs that have to leave are moved, once each
     if plan.tightened or plan.violations:  # repairs are greedy, so another plan may repair more
-        return "no bound known"
+        return NO_BOUND
 
     if planned.savings is not None and np.isfinite(planned.savings.gap):
         return _savings_guarantee(planned.savings.gap, has_prices=bool(plan.price))
 
     if result.proven:
         has_fewest_moves = result.solution.optimal or not plan.moves
-        return "proven optimal" if has_fewest_moves else "proven that no plan gains more, but fewer moves may do"
+        return "This is proven optimal" + ("." if has_fewest_moves else ", although a shorter plan may do as well.")
 
     gap = plan.after - result.bound
     if plan.objective != "pending" and 0 <= gap < abs(plan.after):  # a looser bound is not informative
-        return f"at most {gap:.4f} above the optimum"
-    return "no bound known"
+        return f"This is at most {gap:.4f} above the optimum."
+    return NO_BOUND
 
 
 def _savings_guarantee(gap: float, has_prices: bool) -> str:
     if gap >= PROVEN_GAP:
         measure = "price" if has_prices else "capacity"
-        return f"at most {gap:.1%} of the {measure} short of the best trade against disruption"
+        return f"This is within {gap:.1%} of the total {measure} of the best trade-off between savings and disruption."
     if has_prices:
-        return "proven to be the best trade against disruption"
-    return "proven optimal with machines weighed by size"
+        return "This is proven to be the best trade-off between savings and disruption."
+    return "This is proven optimal if machines are weighted by their size."

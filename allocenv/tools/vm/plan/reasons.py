@@ -146,7 +146,7 @@ class _Explainer:
         text = f"completes {self._describe_chunks(first)} ({free_before} -> {free_after} free)"
 
         if n_more := sum(change.n_gained for change in others):
-            text += f" and {count_of(n_more, 'more chunk')}"
+            text += f", plus {count_of(n_more, 'other chunk')}"
         if n_lost := sum(-change.n_gained for change in effect.chunk_changes if change.n_gained < 0):
             text += f", gives up {n_lost} elsewhere"
         return text

@@ -192,4 +192,4 @@ def test_moving_only_the_drained_vms_is_reported_as_minimal():
     assert len(planned.document.moves) == 2
 
     planned = planned._replace(result=replace(planned.result, bound=-np.inf))
-    assert "1 of 1 machines to drain emptied by 2 moves; no fewer moves are possible" in summary_line(planned)
+    assert "1 of 1 machines to drain emptied with 2 moves. No plan needs fewer moves." in summary_line(planned)
