@@ -108,7 +108,7 @@ def benchmark_command(
     typer.echo(f"Saved scores.png, table.md, results.json and scores.npz (for rliable) in {folder}.")
     if tasks != "all":
         typer.echo(
-            "They cover only the selected tasks. For all saved results, repeat without an algorithm and --tasks."
+            "They cover only the selected tasks. To report on all saved runs, omit both the algorithm and --tasks."
         )
     if failures:
         raise typer.Exit(1)

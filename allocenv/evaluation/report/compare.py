@@ -90,6 +90,9 @@ def compare_folders(
         caveat = "These results may be optimistic, because the checkpoints were selected on the same instances."
         print_lines(console, [caveat, "For results on the test set, run `allocenv evaluate`."])
 
+    if curves and len(evaluations) > 1:
+        print_lines(console, ["", "Results of the saved evaluations:"])
+
     if len(evaluations) == 1:
         print_table(evaluations[0].results, reference, console)
     elif evaluations:

@@ -112,7 +112,7 @@ def run_evaluation(
         with progress_bar(console) as update_bar:
 
             def show_progress(text: str, fraction: float) -> None:
-                update_bar(f"{job.name}: {text}", fraction)
+                update_bar(f"{job.setting.problem_name}: {text}", fraction)
 
             show_progress("checking that no method reads the future", 0.0)
             results = _results_without_rows(job, runner, reference, _check_leakage(job, runner))

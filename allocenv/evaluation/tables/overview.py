@@ -127,7 +127,10 @@ def overview_of(rows: Sequence[OverviewRow]) -> Overview:
 
 
 def verdict_text(row: OverviewRow, method: MethodSummary | None, with_margin: bool = True) -> str:
-    """Return a method's difference to the row's reference and its verdict, such as `10.4% ± 4.5 better`."""
+    """Return a method's difference to the row's reference and its verdict, such as `10.4% ± 4.5 better`.
+
+    `undecided` gives no direction, so it comes with a sign or, where a missing margin leaves room, with a word.
+    """
     if method is None or not method.is_compared:
         return NO_VALUE
 
@@ -137,13 +140,17 @@ def verdict_text(row: OverviewRow, method: MethodSummary | None, with_margin: bo
 
     is_significant = method.verdict in ("better", "worse")
     decimals = decimals_to_show(mean, 1) if is_significant else 1  # such a difference never reads as zero
+    size = f"{format_number(abs(mean), decimals)}{unit}"
+    signed_size = f"{format_number(mean, decimals, '+')}{unit}"
     margin = format_margin(difference, decimals) if with_margin else ""
-    if is_significant:
-        return f"{format_number(abs(mean), decimals)}{unit}{margin} {method.verdict}"
 
-    # No word gives the direction here, so the sign does.
-    signed = f"{format_number(mean, decimals, '+')}{unit}"
-    return signed if method.verdict is None else f"{signed}{margin}, {method.verdict}"
+    if method.verdict is None:
+        return signed_size
+    if is_significant:
+        return f"{size}{margin} {method.verdict}"
+    if with_margin or mean == 0:
+        return f"{signed_size}{margin}, undecided"
+    return f"{size} {'ahead' if method.difference.mean < 0 else 'behind'}, undecided"
 
 
 def describe_result(row: OverviewRow) -> str:
@@ -212,7 +219,7 @@ def _legend(rows: Sequence[OverviewRow], reference: str) -> list[str]:
         sentences.append(f"{reference.capitalize()}s: {names}.")
     if any(row.pretrained or row.agent.kind == kinds.PRETRAINED for row in rows):
         sentences.append(f"The pretrained agent ships with allocenv and is also compared with the {reference}.")
-        sentences.append("We selected it from our own runs, many of which were longer than the default.")
+        sentences.append("We selected it from our own runs, many of which trained for longer than the default.")
     return sentences
 
 

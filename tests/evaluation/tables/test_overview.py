@@ -79,6 +79,14 @@ def test_markdown_and_pandas_have_the_same_rows():
     )
 
 
+@pytest.mark.parametrize(("costs", "cell"), [([1, 2.8], "5.0% ahead, undecided"), ([1.2, 3], "5.0% behind, undecided")])
+def test_an_undecided_pretrained_agent_still_shows_which_way_it_differs(costs, cell):
+    results = results_of("vm", greedy=[4, 4], rule=[2, 2], mine=[3, 3], two_stage=costs)
+    results = replace(results, kinds={**results.kinds, "two_stage": "pretrained"})
+
+    assert lines_of(together(results))[2].endswith(cell)
+
+
 def test_a_problem_shows_its_parameters_only_if_it_has_several_settings():
     evaluations = together(VM, replace(VM, name_ending="-n_pms=20"), replace(TASK, name_ending="-n_tasks=5"))
 

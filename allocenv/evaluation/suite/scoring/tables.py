@@ -18,13 +18,14 @@ from allocenv.utils.display.escaping import markdown_text
 NO_VALUE = "–"
 STALE = "†"
 REFERENCES = ["heuristic", "search", "oracle"]
-OBJECTIVES_TITLE = "Mean objectives on the synthetic test data (↑ higher or ↓ lower is better)"
+OBJECTIVES_TITLE = "Mean objectives on synthetic test data (↑ higher is better, ↓ lower is better)"
 MAX_HEADER_WIDTH = 48  # of the algorithms' columns in one terminal table; further ones get another
 MIN_COLUMN_WIDTH = 6
 COLUMN_GAP = 3
 
 SHORT_LEGEND = (
-    "On each task, the naive baseline scores 0 and the reference method scores 1. --list names both.",
+    "On each task, the naive baseline scores 0 and the reference method scores 1.",
+    "Run with --list to see which methods these are.",
     "Usual practice is the naive baseline, except in storage, where it is an LRU cache.",
     "Use at least four seeds for reliable confidence intervals. See table.md for the other columns.",
 )

@@ -90,11 +90,12 @@ def plan_table(plan: Plan, max_rows: int = MAX_ROWS) -> Table:
         texts = _move_texts(move, has_cells=has_cells, has_reasons=has_reasons, domain=domain)
         table.add_row(str(move.order), str(move.wave), *(Text(text) for text in texts))  # names are not markup
 
-    notes = ["Moves in the same wave can run at the same time."]
+    notes = []
+    if len(plan.moves) > max_rows:
+        notes.append(f"Showing the first {max_rows} of {len(plan.moves)} moves; plan.csv has all of them.")
+    notes.append("Moves in the same wave can run at the same time.")
     if has_cells:
         notes.append("The numbers after a machine are its NUMA nodes or GPUs.")
-    if len(plan.moves) > max_rows:
-        notes.append(f"For {len(plan.moves) - max_rows} more, see plan.csv.")
 
     table.caption = " ".join(notes)
     table.caption_justify = "left"

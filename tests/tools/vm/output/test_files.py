@@ -171,7 +171,7 @@ def test_the_table_shows_names_verbatim_and_shortens_long_plans() -> None:
 
     assert text.count("[/b] x") == 3
     assert "[rack1] a" in text
-    assert "For 2 more, see plan.csv." in text
+    assert "Showing the first 3 of 5 moves; plan.csv has all of them." in " ".join(text.split())
 
 
 @pytest.mark.parametrize(
