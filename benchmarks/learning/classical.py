@@ -130,7 +130,7 @@ def write_page() -> None:
 
     origins = sorted({f"commit {result['commit'][:8]}, {result['machine']}" for result in stored.values()})
     footer = f"Written by `python -m benchmarks.learning.classical`; {' and '.join(origins)}."
-    headers = ["problem", "best heuristic", "named run", *LEARNERS, OPTIMUM, *CONTROLS]
+    headers = ["problem", "best heuristic", "selected run", *LEARNERS, OPTIMUM, *CONTROLS]
     replace_table(PAGE, "classical", f"{markdown_grid(headers, problem_rows)}\n\n{footer}\n")
     replace_table(PAGE, "seeds", markdown_grid(["problem", "first seed", *LEARNERS], seed_rows) + "\n")
 
