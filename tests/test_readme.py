@@ -13,7 +13,7 @@ from allocenv.evaluation.suite.scoring.tables import ranking_grid
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC
 from allocenv.problems.registry import REGISTRY
 from benchmarks.leaderboard import run as leaderboard
-from benchmarks.pages import front_page
+from benchmarks.pages import front_page, readme_table
 from benchmarks.pages.marks import ROOT, STORED, problem_pages, replace_table
 from benchmarks.pages.tables import stored_arguments, table_names, table_of
 
@@ -127,6 +127,12 @@ def test_the_tables_of_the_benchmark_are_what_the_leaderboard_gives():
 def test_the_tables_of_the_front_page_are_what_the_stored_results_give():
     for (page, name), table in front_page.tables().items():
         assert f"<!-- {name}:start -->\n{table}<!-- {name}:end -->" in page.read_text("utf-8")
+
+
+def test_the_table_of_the_readme_is_what_the_stored_figures_give():
+    assert f"<!-- results:start -->\n{readme_table.table()}<!-- results:end -->" in (ROOT / "README.md").read_text(
+        "utf-8"
+    )
 
 
 def test_the_leaderboard_has_every_seed_of_every_algorithm():

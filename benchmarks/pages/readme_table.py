@@ -64,14 +64,15 @@ def measure(problem: str, folder: Path, processes: int | None) -> dict[str, Any]
 def table() -> str:
     """Return the table of the stored figures, followed by the command that repeats them."""
     stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))
-    headers = ["problem", "objective", "naive", "heuristic", "`two_stage`", "vs. heuristic", "MaskablePPO"]
+    headers = ["problem", "objective", "naive", "heuristic", "two_stage", "vs. heuristic", "MaskablePPO"]
     rows = [_row(problem, stored[problem]) for problem in OBJECTIVES]
 
     figures = stored["vm"]
     command = f"allocenv train {' '.join(OBJECTIVES)} --seed {figures['first_seed']} --seeds {N_SEEDS['two_stage']}"
     footer = (
         f"To repeat it, run `{command}` and then `allocenv evaluate runs`. "
-        f"For MaskablePPO, train `vm/maskable_ppo` and so on, with `--seeds {N_SEEDS['maskable_ppo']}`."
+        "For MaskablePPO, train `vm/maskable_ppo` and so on, "
+        f"with the same `--seed` and `--seeds {N_SEEDS['maskable_ppo']}`."
     )
     return f"{markdown_grid(headers, rows)}\n\n{footer}\n"
 
@@ -88,13 +89,17 @@ def _row(problem: str, figures: dict[str, Any]) -> list[str]:
     difference, low, high = (
         100 * value / objectives[figures["heuristic"]][0] for value in figures["differences"]["two_stage"]
     )
+    verdict = figures["verdicts"]["two_stage"]
+    if verdict == "undecided":
+        verdict = f"{'ahead' if difference < 0 else 'behind'}, {verdict}"
+
     return [
         problem,
         f"{objective} {ObjectiveLabel(higher_is_better=figures['higher_is_better']).arrow}",
         mean_and_range(figures["naive"]),
         mean_and_range(figures["heuristic"]),
         mean_and_range("two_stage"),
-        f"{abs(difference):.1f}% ± {(high - low) / 2:.1f} {figures['verdicts']['two_stage']}",
+        f"{abs(difference):.1f}% ± {(high - low) / 2:.1f} {verdict}",
         mean_and_range("maskable_ppo"),
     ]
 

@@ -36,7 +36,7 @@ def test_the_gap_is_the_mean_of_the_instances_gaps(files):
     assert (results.labels, results.methods) == (["small", "tall"], ["resampling", "random", "rule"])
     assert results.to_pandas(per_instance=True).query("method == 'rule'").gap.tolist() == [1, 0]
     assert "50.00%" in str(results)
-    assert r"$50.00\,\%$" in latex_table(results)
+    assert r"$50.00\%$" in latex_table(results)
 
 
 def test_the_plans_are_saved(files, tmp_path):
