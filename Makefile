@@ -126,7 +126,7 @@ bench: setup  ## speeds of environments and searches, by pytest-benchmark, on an
 readme: setup  ## write the stored tables again, each by the command below it (ten minutes, idle machine, $$ALLOCENV_DATA)
 	ALLOCENV_RESULT_CACHE_MB=0 $(BIN)/python -m benchmarks.pages.tables --rerun
 
-notebooks: setup  ## execute the notebooks and store their outputs (five minutes, $$ALLOCENV_DATA)
+notebooks: setup  ## execute the notebooks and store their outputs (twenty minutes, $$ALLOCENV_DATA)
 	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python docs/execute_notebooks.py notebooks/*.ipynb
 
 docs: sphinx  ## build the documentation site from READMEs, notebooks and docstrings into out/docs
