@@ -60,17 +60,15 @@ def run_evaluation(cli, trace, *arguments):
 @pytest.mark.slow
 def test_an_evaluation_names_its_rules_and_writes_what_it_shows(cli, trace, tmp_path):
     out = run_evaluation(cli, trace, "--seeds", 2)
-    assert "can hold 10% of the data, in front of a SATA SSD (M). Requests arrive one at a time" in " ".join(
-        out.split()
-    )
+    assert "can hold 10% of the data, in front of a SATA SSD (M). Requests arrive one at a time" in out
     assert "A request waits for the page moves that it causes" in out
-    assert "leaves out a policy's own time to decide." in out
+    assert "excludes the policy's own computing time." in out
     assert "Measured: the last 200 of 400 requests of t." in (tmp_path / "figures" / "table.md").read_text("utf-8")
     assert "too few for reliable results" in out
 
     folder = tmp_path / "figures"
     assert {"latency.png", "rows.csv", "results.json", "table.md"} <= {path.name for path in folder.iterdir()}
-    assert "moves charged" in (folder / "table.md").read_text("utf-8")
+    assert "(accounting=charged)" in (folder / "table.md").read_text("utf-8")
 
     slow_only = read_results(folder).rows[0]
     assert slow_only.metrics["mean_latency_us"] == 37
@@ -146,7 +144,7 @@ def test_the_plan_has_a_setting_and_commands_for_each_stack(cli, tmp_path):
 
 @pytest.mark.slow
 def test_a_capacity_may_be_a_size(cli, trace, tmp_path):
-    assert "(H) holds 100 GB" in run_evaluation(cli, trace, "--set", "shares=100GB")
+    assert "(H) can hold 100 GB" in run_evaluation(cli, trace, "--set", "shares=100GB")
     assert read_results(tmp_path / "figures").rows[1].metrics["on_fastest"] == 1  # lru has room for all ten pages
 
     status, out, _ = cli("plan", "storage", "--input", trace, "--stack", "lvm", "--fast", "8KiB", "--out", "advice")
