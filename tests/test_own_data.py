@@ -76,7 +76,7 @@ def test_every_problem_is_fine_tuned_and_judged_on_data_that_it_has_not_seen(pro
     assert {"pretrained", *results.rules} <= set(results.methods)
     assert not results.warnings
     assert not results.validated
-    assert re.search(r"Use .*(\d%|exactly the same result)", repr(result))
+    assert re.search(r"Use .*\d%", repr(result))
     assert (results.folder / "results.json").is_file()
     assert allocenv.evaluate(result, against=[]).fingerprints == results.fingerprints
     assert (result.verdict is None) == problem.startswith("storage")  # one trace gives no interval

@@ -134,7 +134,7 @@ class _Wording:
         elif agent is None:
             yield f"Use {self._name(chosen)}, since your agent has invalid plans."
         elif agent.objective.mean == chosen.objective.mean:
-            yield f"Use {self._name(chosen)}, which is simpler: your agent has exactly the same result."
+            yield f"Use {self._name(chosen)}, which is simpler: your agent has the same result (0% difference)."
         elif is_clearly_ahead(self.results, chosen, agent):
             yield f"Use {self._name(chosen)}: your agent is {self._lead(agent, chosen, with_name=False)}."
         else:
