@@ -9,7 +9,7 @@ import pytest
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.problems.storage.readers import read_trace
 from allocenv.problems.storage.readers.write import write_trace
-from allocenv.problems.storage.simulator.devices import Device
+from allocenv.problems.storage.simulator.devices import Device, write_device
 from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from tests.support.fio_output import fio_json
 from tests.support.storage_traces import trace_of
@@ -99,6 +99,15 @@ def test_a_burst_that_overloads_a_disk_gets_a_caution_although_the_mean_load_is_
 
     write_trace(trace_of(pages, time_us=10_000_000 * (np.arange(400) // 100)), trace, "msr")
     assert "bursts overload a device" in run_evaluation(cli, trace, *settings)
+
+
+@pytest.mark.slow
+def test_a_device_that_is_slow_even_when_idle_is_not_taken_for_overloaded(cli, trace, tmp_path):
+    archive = tmp_path / "archive.json"
+    write_device(Device("archive", read_us=300_000, write_us=300_000, read_page_us=10, write_page_us=10), archive)
+    write_trace(trace_of(np.arange(400), time_us=10_000_000 * np.arange(400)), trace, "msr")
+
+    assert "overload" not in run_evaluation(cli, trace, "--set", "loop=open", "--set", f"devices=H,{archive}")
 
 
 @pytest.mark.slow

@@ -99,7 +99,7 @@ def test_an_agent_is_not_recommended_from_a_table_without_the_heuristic():
 
 @pytest.mark.slow
 def test_train_evaluate_and_the_report_give_the_same_advice():
-    results = results_of(greedy=[90, 91], rule=[100, 101], mine=[95, 96])
+    results = results_of(greedy=[90, 91], rule=[100, 101], mine=[95, 96.01])  # two equal differences prove nothing
     sentence = "Use the naive baseline greedy: your agent is 5.5% worse"
 
     assert sentence in printed_text(lambda console: print_answer(console, results, "two files", {"mine": "runs/mine"}))

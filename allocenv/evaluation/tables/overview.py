@@ -129,7 +129,7 @@ def overview_of(rows: Sequence[OverviewRow]) -> Overview:
 def verdict_text(row: OverviewRow, method: MethodSummary | None, with_margin: bool = True) -> str:
     """Return a method's difference to the row's reference and its verdict, such as `10.4% ± 4.5 better`.
 
-    `undecided` gives no direction, so it comes with a sign or, where a missing margin leaves room, with a word.
+    `undecided` gives no direction, so its difference has a sign.
     """
     if method is None or not method.is_compared:
         return NO_VALUE
@@ -148,9 +148,7 @@ def verdict_text(row: OverviewRow, method: MethodSummary | None, with_margin: bo
         return signed_size
     if is_significant:
         return f"{size}{margin} {method.verdict}"
-    if with_margin or mean == 0:
-        return f"{signed_size}{margin}, undecided"
-    return f"{size} {'ahead' if method.difference.mean < 0 else 'behind'}, undecided"
+    return f"{signed_size}{margin}, undecided"
 
 
 def describe_result(row: OverviewRow) -> str:

@@ -20,7 +20,11 @@ from allocenv.problems.storage.simulator.simulation import MIN_RELIABLE_REQUESTS
 from allocenv.problems.storage.solvers.registry import linear_weights_for
 
 MAX_LOAD = 1.05  # slightly above 1, to allow for work that is still queued at the end
-MAX_MEAN_LATENCY_US = 100_000  # about ten times what a hard disk takes without a queue
+
+# A mean latency is put down to queues only if it is longer than both this time and this many of the slowest I/Os.
+QUEUED_LATENCY_US = 100_000
+QUEUED_IOS = 10
+
 ALWAYS_PLOTTED = ("slow_only",)
 GUARD_SENTENCE = "A guard steps in if an agent does worse than the slow device alone (guard=true)."
 
@@ -155,7 +159,10 @@ def _overload_notes(rows: Sequence[Row]) -> list[str]:
 
 def _burst_notes(problem: Storage, rows: Sequence[Row]) -> list[str]:
     """Return a note on the trace with the longest queues, since a device may keep up on average but not in bursts."""
-    queued = [row for row in rows if row.metrics["mean_latency_us"] > MAX_MEAN_LATENCY_US]
+    slowest_io_us = max(max(device.random_read_us, device.random_write_us) for device in problem.system.devices)
+    limit_us = max(QUEUED_LATENCY_US, QUEUED_IOS * slowest_io_us)
+
+    queued = [row for row in rows if row.metrics["mean_latency_us"] > limit_us]
     if not queued or problem.system.loop == "closed":
         return []
 

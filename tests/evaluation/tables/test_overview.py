@@ -79,12 +79,19 @@ def test_markdown_and_pandas_have_the_same_rows():
     )
 
 
-@pytest.mark.parametrize(("costs", "cell"), [([1, 2.8], "5.0% ahead, undecided"), ([1.2, 3], "5.0% behind, undecided")])
+@pytest.mark.parametrize(("costs", "cell"), [([1, 2.8], "-5.0%, undecided"), ([1.2, 3], "+5.0%, undecided")])
 def test_an_undecided_pretrained_agent_still_shows_which_way_it_differs(costs, cell):
     results = results_of("vm", greedy=[4, 4], rule=[2, 2], mine=[3, 3], two_stage=costs)
     results = replace(results, kinds={**results.kinds, "two_stage": "pretrained"})
 
     assert lines_of(together(results))[2].endswith(cell)
+
+
+def test_the_longest_objective_fits_on_one_line_beside_two_undecided_agents():
+    costs = {"greedy": [-1, -1], "rule": [-2, -2], "mine": [-2, -2.02], "two_stage": [-2, -2.04]}
+    results = replace(results_of("storage", **costs), objective="value/100 rollouts", higher_is_better=True)
+
+    assert lines_of(together(results))[2].startswith("storage value/100 rollouts ↑ 1.000")
 
 
 def test_a_problem_shows_its_parameters_only_if_it_has_several_settings():

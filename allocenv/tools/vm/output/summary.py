@@ -155,8 +155,8 @@ def _guarantee(planned: SnapshotPlan) -> str:
 
 def _savings_guarantee(gap: float, has_prices: bool) -> str:
     if gap >= PROVEN_GAP:
-        measure = "price" if has_prices else "capacity"
-        return f"This is within {gap:.1%} of the total {measure} of the best trade-off between savings and disruption."
+        margin = f"{gap:.1%} of the total {'price' if has_prices else 'capacity'}"
+        return f"No plan can improve this trade-off between savings and disruption by more than {margin}."
     if has_prices:
         return "This is proven to be the best trade-off between savings and disruption."
     return "This is proven optimal if machines are weighted by their size."
