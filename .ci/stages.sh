@@ -4,6 +4,9 @@
 export OMP_NUM_THREADS=1
 unset PYTHONDONTWRITEBYTECODE
 
+# .ci/run samples these tests, and .ci/full runs them all. Each marker that is left out has a stage in .ci/full.
+slow_tests='(slow or data) and not (long or ray or trl or server or kubernetes)'
+
 # Like the cache of our kernels, these go by the content of files, so a clean clone can use what an earlier one left.
 caches=${XDG_CACHE_HOME:-$HOME/.cache}/allocenv-ci
 export MYPY_CACHE_DIR=$caches/mypy

@@ -20,7 +20,7 @@ from allocenv.utils.files.paths import MissingData, data_folder
 from allocenv.utils.processes.cores import usable_bytes, usable_cores
 from allocenv.utils.processes.task_cache import FOLDER_VARIABLE, SIZE_VARIABLE
 
-pytest_plugins = ["tests.support.timing"]
+pytest_plugins = ["tests.support.sampling", "tests.support.timing"]
 
 PROBLEM_TESTS = Path(__file__).parent / "problems"
 WORKER_BYTES = 2_500_000_000
@@ -114,10 +114,12 @@ def _modules_count_as_unedited(monkeypatch):
     monkeypatch.setattr("allocenv.utils.code.edited_modules.process_start_time", lambda: math.inf)
 
 
-@pytest.fixture(autouse=True)
-def _few_test_instances(monkeypatch):
-    """Judge agents on a user's problem by its usual 20 instances, since hundreds of tests train one."""
-    monkeypatch.setattr("allocenv.evaluation.inputs.setting.MAX_TEST_INSTANCES", 20)
+@pytest.fixture(autouse=True, scope="session")
+def _few_test_instances():
+    """Judge agents on a user's problem by its usual 20 instances, since hundreds of tests and fixtures train one."""
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        monkeypatch.setattr("allocenv.evaluation.inputs.setting.MAX_TEST_INSTANCES", 20)
+        yield
 
 
 @pytest.fixture(autouse=True)

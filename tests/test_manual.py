@@ -70,7 +70,7 @@ def test_the_guides_run(succeeds, tmp_path, monkeypatch):
 #: The test file that runs the Python of each page, apart from the `GUIDES` and the problems' own pages.
 RUN_ELSEWHERE = {
     "README.md": "../.ci/installed",
-    "docs/tutorials/getting_started.md": "../.ci/run",
+    "docs/tutorials/getting_started.md": "../.ci/full",
     "docs/tutorials/own_problem.md": "agents/test_own_problem.py",
     "docs/tutorials/online.md": "evaluation/test_online_problems.py",
     "docs/tutorials/bin_packing.md": "test_bin_packing.py",

@@ -47,7 +47,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stages: [long cores, ray trl server kubernetes fallback, windows, lowest]
+        stages: [slow tutorial, long cores, ray trl server kubernetes fallback, windows, lowest]
     env:
       PIP_EXTRA_INDEX_URL: https://download.pytorch.org/whl/cpu
     steps:

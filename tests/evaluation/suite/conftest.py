@@ -7,6 +7,7 @@ import pytest
 from allocenv.evaluation.suite import tasks
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.packing import pack, unpack
+from allocenv.evaluation.suite.scoring import aggregates
 from allocenv.evaluation.suite.task import SYNTHETIC
 
 N_INSTANCES = 4
@@ -20,7 +21,9 @@ def _empty_folder(tmp_path, monkeypatch):
 
 @pytest.fixture
 def small_test_sets(monkeypatch):
-    """Test on a few instances. Scores then differ from the benchmark's, but are quick."""
+    """Test on a few instances, with few resamples. Scores then differ from the benchmark's, but are quick."""
+    monkeypatch.setattr(aggregates, "N_RESAMPLES", aggregates.RESAMPLES_PER_BLOCK)
+
     small_tasks = [
         replace(task, test_sets={SYNTHETIC: replace(task.test_sets[SYNTHETIC], size=N_INSTANCES)})
         for task in tasks.TASKS
