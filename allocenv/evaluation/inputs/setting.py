@@ -20,7 +20,7 @@ from allocenv.core.instances.instance_sets import (
     sample_set,
     take,
 )
-from allocenv.core.instances.origin import SYNTHETIC
+from allocenv.core.instances.origin import GENERATED, SYNTHETIC
 from allocenv.core.instances.stored_sets import is_stored_set, read_index, read_members
 from allocenv.core.instances.supply import (
     InstanceFunction,
@@ -164,7 +164,8 @@ def choose_setting(
 
     origin = origin_of(problem, set_name)
     has_usual_params = has_default_params(problem) or (bool(set_params) and all_params == set_params)
-    with_rivals = set_name not in spec_of(problem).instance_sets or not has_usual_params
+    is_own_generator = set_name in spec_of(problem).instance_sets and origin in (SYNTHETIC, GENERATED)
+    with_rivals = not (is_own_generator and has_usual_params)
     may_extend = (
         limit is None and n_that_fit is None and set_name == TEST and isinstance(members, GeneratedSet) and has_more
     )
