@@ -5,8 +5,8 @@ Torch takes seconds to import, so modules that depend on it are imported inside 
 
 import logging
 import os
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import fields, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, SupportsInt, TypeAlias
@@ -28,6 +28,7 @@ from allocenv.evaluation.running.folders import folder_beside_runs, folders_in
 from allocenv.evaluation.running.job import EvaluationJob
 from allocenv.evaluation.running.several import plan_jobs, run_jobs
 from allocenv.evaluation.suite.scoring.results import BenchmarkResults
+from allocenv.problems.registry import built_in
 from allocenv.tools.registry import find_planner, planners_params
 from allocenv.utils.display.console import report_console
 from allocenv.utils.errors import ArgumentError, UserError
@@ -314,7 +315,14 @@ def evaluate(
         if duplicates := rule_groups.keys() & groups.keys():
             raise ArgumentError(f"`against`: an agent is called {min(duplicates)} too; give it another name.")
 
-        setting_with = partial(choose_setting, subject.problem, subject.params, instances, agent_groups=groups)
+        setting_with = partial(
+            choose_setting,
+            subject.problem,
+            subject.params,
+            instances,
+            agent_groups=groups,
+            params_for_files=partial(_params_for_files, subject),
+        )
         job = EvaluationJob(
             setting=setting_with(limit),
             agents=groups | rule_groups,
@@ -475,6 +483,13 @@ def plan(
 
 def _expanded(path: PathLike) -> Path:
     return Path(os.path.expanduser(path))
+
+
+def _params_for_files(subject: Subject, problem: Any, given: Collection[str]) -> dict[str, Any]:
+    """Return the parameters that `plan` would choose. Runs keep all of theirs, which are then only checked."""
+    if subject.runs:
+        given = [field.name for field in fields(problem)]
+    return planners_params(built_in(type(problem)) or "", problem, given)
 
 
 def _validate_counts(**counts: int | None) -> None:

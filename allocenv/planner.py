@@ -63,6 +63,7 @@ class PlanResult:
     history: list[tuple[float, str, float]] = field(default_factory=list)  # (seconds, solver, objective)
     seconds: float = 0.0  # the duration of the run
     cut_off: bool = False  # no plan finishes the episode within `max_steps`; this is the best unfinished one
+    out_of_time: bool = False  # the time limit has interrupted the heuristic that the plan goes back to
 
     @property
     def proven(self) -> bool:
@@ -193,12 +194,20 @@ class _Portfolio:
     def _solvers_with_role(self, role: str) -> list[str]:
         return [name for name, spec in self.solvers.items() if spec.role == role]
 
+    def _searches(self) -> list[str]:
+        """Return the anytime solvers that suit the best plan so far; see `SolverSpec.only_after`."""
+        leader = self.result.solution.found_by
+        searches = {name: self.solvers[name].only_after for name in self._solvers_with_role("anytime")}
+
+        specialists = [name for name, only_after in searches.items() if only_after and leader in (name, only_after)]
+        return specialists or [name for name, only_after in searches.items() if not only_after]
+
     def _seconds_left(self) -> float:
         return self.time_limit - (clock.tick() - self.start_time)
 
     def _search(self, seconds: float) -> None:
         """Run the anytime solvers on all workers, repeating them if there are more workers than solvers."""
-        searches = self._solvers_with_role("anytime")
+        searches = self._searches()
         if not searches or seconds <= 0:
             return
 
@@ -242,7 +251,7 @@ class _Portfolio:
             self._search_until_the_end(SEARCH_AFTER_EXACT_STREAM)
 
     def _search_until_the_end(self, stream: int) -> None:
-        if searches := self._solvers_with_role("anytime"):
+        if searches := self._searches():
             self._solve(_SolverJob(searches[0], stream, self._seconds_left()))
 
     def _run_in_threads(self, tasks: Sequence[Callable[[], None]], n_threads: int) -> None:
@@ -265,10 +274,17 @@ class _Portfolio:
             workers=job.workers,
         )
 
+        spec = self.solvers[job.name]
+        deadline = clock.now() + job.seconds
         try:
-            solution = self.solvers[job.name].solver(self.problem, self.instance, options)
+            solution = spec.solver(self.problem, self.instance, options)
+            is_late = clock.now() >= deadline
             self._offer(job.name, solution)
             self.any_succeeded = True
+
+            is_leader = self.result.solution.found_by == job.name or not self.result.history
+            if is_leader and spec.role in ("quick", "start"):  # these run alone
+                self.result.out_of_time = is_late
         except Exception as error:  # one failing solver does not end the run
             reason = one_line(f"{type(error).__name__}: {error}", 200)
             if not isinstance(error, OutOfTimeError):

@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from allocenv.datasets.converters import aircraft, bin_packing, budget, common, storage, task, voting
+from allocenv.datasets.converters import aircraft, bin_packing, budget, common, google, storage, task, voting
 
 
 class Repository(NamedTuple):
@@ -95,6 +95,19 @@ DATASETS: dict[str, Dataset] = {
         sha256="435667776f1cea2a1eb1e1d73b80f4824120ac2dacd3bb6c75d8feacf3e3b138",
         files=tuple(f"vm/openb/openb_{table}.csv.gz" for table in _OPENB_TABLES),
         content_sha256="435667776f1cea2a1eb1e1d73b80f4824120ac2dacd3bb6c75d8feacf3e3b138",
+    ),
+    "google": Dataset(
+        problem="vm",
+        description="a cell of Google's Borg in 2011: 11,831 machines, 52,327 tasks",
+        licence="CC-BY-4.0",
+        cite="Reiss, Wilkes and Hellerstein, Google cluster-usage traces, 2011",
+        repository="dangtv/google-cluster-data-analysis",
+        commit="d83f711787a72a6002cde99abb8fb36b793ef0da",
+        originals=("machine_events/part-00000-of-00001.csv.gz", "task_events/part-00000-of-00500.csv.gz"),
+        sha256="eeafe9a4815f9b1665232a35ef460b90f1a5ac9f479d59ba06fffdfa4fa6c85f",
+        files=google.FILES,
+        content_sha256="4b89686a0e6843601c54e73601fef332cdea8c8f7c3d63242402a49b3f995665",
+        convert=google.snapshots,
     ),
     "cloudphysics": Dataset(
         problem="storage",

@@ -16,7 +16,7 @@ PLANNERS = {
     "budget": "allocenv.tools.budget.plan.pipeline:plan_budget",
 }
 
-#: For a planner that chooses parameters to suit its input, the function that makes the same choice for `train --input`.
+#: For a planner that chooses parameters to suit its input, the function that does so for `train` and `evaluate`.
 _PARAMETER_CHOICES = {"vm": "allocenv.tools.vm.search.goals:planned_objective"}
 
 

@@ -100,7 +100,7 @@ def test_the_graph_is_built_once_for_a_decision():
     ("make", "problem", "params", "message"),
     [
         (allocenv.make_sb3, "vm", {}, "only from arrays"),
-        (allocenv.make, "vm", {"objective": "empty"}, "has none for the objective empty"),
+        (allocenv.make, "vm", {"objective": "empty"}, "has no graph for the objective empty"),
     ],
 )
 def test_a_graph_that_cannot_be_given_is_refused(make, problem, params, message):

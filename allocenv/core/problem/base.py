@@ -367,7 +367,7 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
 
     @property
     def no_graph_condition(self) -> str:
-        """The words that follow "has none" in a message, if these parameters rule out any graph."""
+        """The words that follow "has no graph" in a message, if these parameters rule out any graph."""
         return ""
 
     def write_graph(self, state: StateT, out: "GraphWriter", n_rows: int) -> None:

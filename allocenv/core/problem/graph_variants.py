@@ -20,7 +20,7 @@ MIRRORED_METHODS = ("observe", "placement_features", "placement_mask")
 def own_schema(problem: Problem) -> GraphSchema:
     """Return the problem's schema. Raises UserError if it has no graph, or one that would ignore a user's change."""
     if reason := why_no_graph(problem):
-        raise UserError(f"Expected a problem with a graph, but {reason}.")
+        raise UserError(f"Cannot build a graph: {reason}.")
 
     return problem.graph_schema or derived_schema(column_names(problem), problem.bins_hold_slots)
 
@@ -40,7 +40,7 @@ def why_no_graph(problem: Problem) -> str:
     """Return why an agent cannot have the problem's graph; empty if it can."""
     name = type(problem).__name__
     if problem.graph_schema is None:
-        return f"{name} has none {problem.no_graph_condition}" if problem.no_graph_condition else ""
+        return f"{name} has no graph {problem.no_graph_condition}" if problem.no_graph_condition else ""
     if problem.extra_feature_names.placements:
         return f"a graph has no place for {name}.extra_placement_features"
 

@@ -151,6 +151,8 @@ class SolverSpec(NamedTuple):
         interface: the values that the solver needs of the problem's `interface_params`.
         batch_solver: a faster form of `solver` for many instances at once, which evaluations then use.
         training_params: the problem's parameters when the weights were trained; None if unknown.
+        only_after: for an `anytime` solver, the name of a solver that is best on the same kind of instance. In the
+            planner, it replaces the other searches while the best plan is from one of the two, and else stays out.
     """
 
     solver: Solver
@@ -160,3 +162,4 @@ class SolverSpec(NamedTuple):
     interface: Mapping[str, object] = {}
     batch_solver: BatchSolver | None = None
     training_params: Mapping[str, Any] | None = None
+    only_after: str = ""

@@ -2,7 +2,7 @@
 
 import os
 import pickle
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import fields, replace
 from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
@@ -28,6 +28,7 @@ from allocenv.core.instances.supply import (
     describe_source,
     find_supply,
     is_supplied,
+    is_users_path,
     prefer_paths,
     source_names,
 )
@@ -45,7 +46,7 @@ from allocenv.problems.registry import (
     validate_generator_params,
 )
 from allocenv.problems.unused_params import validate_params_used
-from allocenv.problems.variants import added_params, as_variant, control_class
+from allocenv.problems.variants import added_params, as_variant, changed_defaults, control_class
 from allocenv.utils.code.imports import import_path, is_import_path
 from allocenv.utils.errors import UserError, one_line
 from allocenv.wrappers.conversion import as_problem
@@ -64,6 +65,9 @@ MAX_TEST_INSTANCES = 400
 
 #: The name of a set, or anything that a built-in problem takes as its `source`.
 Instances: TypeAlias = str | os.PathLike[str] | Sequence[Instance] | Mapping[str, Instance] | Callable[..., Instance]
+
+#: Given a problem on a user's files and the names of the parameters that are set, it returns the others that suit them.
+ParamsForFiles: TypeAlias = Callable[[Problem, Collection[str]], Mapping[str, Any]]
 
 
 class Setting(NamedTuple):
@@ -93,6 +97,7 @@ def choose_setting(
     instances: Instances,
     limit: int | None,
     agent_groups: Mapping[str, Sequence[Agent]],
+    params_for_files: ParamsForFiles = lambda problem, given: {},
 ) -> Setting:
     """Resolve the arguments of `allocenv.evaluate` into a setting.
 
@@ -126,6 +131,11 @@ def choose_setting(
         problem_name = problem
         all_params = set_params | dict(params)
         problem = build_problem(problem_name, all_params, source=problem_name)
+        if _reads_users_files(problem):
+            suitable_params = params_for_files(problem, {*all_params, *changed_defaults(problem_class)})
+            if changes := {name: value for name, value in suitable_params.items() if value != getattr(problem, name)}:
+                all_params |= changes
+                problem = build_problem(problem_name, all_params, source=problem_name)
     else:
         problem_name = built_in(problem_class) or problem_class.__name__
         problem = as_problem(problem, given_params)
@@ -265,6 +275,13 @@ def _is_source(instances: object, problem_class: type[Problem]) -> bool:
     name = os.fspath(instances)
     set_names = {GIVEN_SET, TEST, *spec_of(problem_class).instance_sets}
     return name not in set_names and (os.path.exists(name) or is_supplied(name))
+
+
+def _reads_users_files(problem: Problem) -> bool:
+    """Return whether the problem's source names a user's files, other than a set that `data generate` has stored."""
+    names = source_names(getattr(problem, "source", None))
+    is_path = bool(names) and all(is_users_path(name, problem.built_in_sources) for name in names)
+    return is_path and problem.instance_supply is None
 
 
 def _validate_added_params(problem: Problem, params: Mapping[str, Any], agents: Sequence[Agent]) -> None:

@@ -73,20 +73,36 @@ class MutableCluster:
         self.variant_of: IntArray = alloc.variant_of[0]  # [M]
         self.n_held: IntArray = alloc.n_held[0]  # [N]
         self.free: LongArray = alloc.capacity[0].astype(np.int64) - alloc.used[0]  # [R, N]
-        self.chunks = chunks_of(weights, self.free)  # [T, N]
+
+        # What the objective needs is brought up to date only when it is read.
+        self._changed_pms: set[int] = set()
+        self._chunks = chunks_of(weights, self.free)  # [T, N]
         self._loads = loads_of(weights, alloc.capacity[0], alloc.used[0])  # [L, N]
         self._fills = machine_fills(weights, self.coefficients.typical, self.free)  # [N]
 
         # Totals over the active machines
-        self._total_chunks = self.chunks[:, cluster.active].sum(axis=1)
+        self._total_chunks = self._chunks[:, cluster.active].sum(axis=1)
         self._total_loads = self._loads[:, cluster.active].sum(axis=1)
-        self.total_fill = int(self._fills[cluster.active].sum())
+        self._total_fill = int(self._fills[cluster.active].sum())
         self._n_emptied = int((self.n_held[cluster.active] == 0).sum())
+
+    @property
+    def chunks(self) -> LongArray:
+        """The chunks of each term on each machine, [T, N]."""
+        self._refresh()
+        return self._chunks
+
+    @property
+    def total_fill(self) -> int:
+        """The fill of all active machines."""
+        self._refresh()
+        return self._total_fill
 
     def objective(self) -> float:
         """Return the current objective."""
+        self._refresh()
         return objective_from_totals(
-            self.coefficients, self._total_chunks, self._n_emptied, self._total_loads, self.total_fill
+            self.coefficients, self._total_chunks, self._n_emptied, self._total_loads, self._total_fill
         )
 
     def obstacle(self, vm: int, pm: int, variant: int) -> Obstacle | None:
@@ -110,19 +126,29 @@ class MutableCluster:
 
     def move(self, vm: int, pm: int, variant: int) -> None:
         """Move the VM. The caller must have checked `obstacle`."""
-        source = self._detach(vm)
-        self._attach(vm, pm, variant)
-        self._refresh([source, pm] if source != pm else [pm])
+        self.remove(vm)
+        self.place(vm, pm, variant)
 
     def remove(self, vm: int) -> None:
         """Take the VM off its machine, which leaves it UNPLACED."""
-        source = self._detach(vm)
-        self._refresh([source])
+        pm = int(self.bin_of[vm])
+        self.free[:, pm] += self.demand(vm, int(self.variant_of[vm]))
+        self._changed_pms.add(pm)
+
+        _remove(self.state.alloc, 0, vm)
+        _count_member(self.state.constraints, 0, vm, pm, -1)
+        if self.cluster.active[pm] and self.n_held[pm] == 0:
+            self._n_emptied += 1
 
     def place(self, vm: int, pm: int, variant: int) -> None:
         """Put an unplaced VM on a machine."""
-        self._attach(vm, pm, variant)
-        self._refresh([pm])
+        self.free[:, pm] -= self.demand(vm, variant)
+        self._changed_pms.add(pm)
+
+        _place(self.state.alloc, 0, vm, pm, variant)
+        _count_member(self.state.constraints, 0, vm, pm, 1)
+        if self.cluster.active[pm] and self.n_held[pm] == 1:
+            self._n_emptied -= 1
 
     def demand(self, vm: int, variant: int) -> LongArray:
         """Return the VM's resource demand as `variant`, [R]."""
@@ -225,42 +251,29 @@ class MutableCluster:
                 return Obstacle(NOT_PERMITTED, f"{vm_id} on {pm_id} would break {rule.name}")
         return None
 
-    def _detach(self, vm: int) -> int:
-        """Take the VM off its machine, and return that machine. `_refresh` must follow."""
-        pm = int(self.bin_of[vm])
-        _remove(self.state.alloc, 0, vm)
-        _count_member(self.state.constraints, 0, vm, pm, -1)
-        if self.cluster.active[pm] and self.n_held[pm] == 0:
-            self._n_emptied += 1
-        return pm
+    def _refresh(self) -> None:
+        """Update the chunks, loads and fills of the machines that have changed, and their totals."""
+        if not self._changed_pms:
+            return
 
-    def _attach(self, vm: int, pm: int, variant: int) -> None:
-        """Put an unplaced VM on a machine. `_refresh` must follow."""
-        _place(self.state.alloc, 0, vm, pm, variant)
-        _count_member(self.state.constraints, 0, vm, pm, 1)
-        if self.cluster.active[pm] and self.n_held[pm] == 1:
-            self._n_emptied -= 1
-
-    def _refresh(self, pms: list[int]) -> None:
-        """Update the free resources, chunks, loads and fills of these machines, and their totals."""
+        pms = np.fromiter(self._changed_pms, np.int64)
+        self._changed_pms.clear()
         active = self.cluster.active[pms]
-        capacity = self.state.alloc.capacity[0][:, pms]
-        used = self.state.alloc.used[0][:, pms]
-        free = capacity.astype(np.int64) - used
-        self.free[:, pms] = free
+        free = self.free[:, pms]
 
         chunks = chunks_of(self.compiled_objective, free)
-        self._total_chunks += ((chunks - self.chunks[:, pms]) * active).sum(axis=1)
-        self.chunks[:, pms] = chunks
+        self._total_chunks += ((chunks - self._chunks[:, pms]) * active).sum(axis=1)
+        self._chunks[:, pms] = chunks
 
         if len(self._loads):
-            loads = loads_of(self.compiled_objective, capacity, used)
+            capacity = self.cluster.capacity[:, pms]
+            loads = loads_of(self.compiled_objective, capacity, capacity - free)
             self._total_loads += ((loads - self._loads[:, pms]) * active).sum(axis=1)
             self._loads[:, pms] = loads
 
         if self.compiled_objective.fill_weight:
             fills = machine_fills(self.compiled_objective, self.coefficients.typical, free)
-            self.total_fill += int((fills - self._fills[pms]) @ active)
+            self._total_fill += int((fills - self._fills[pms]) @ active)
             self._fills[pms] = fills
 
 

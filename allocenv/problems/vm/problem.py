@@ -40,6 +40,7 @@ from allocenv.problems.vm.observation.graph.schema import SCHEMA
 from allocenv.problems.vm.observation.graph.survey import allocate_survey
 from allocenv.problems.vm.observation.graph.writing import write_graph
 from allocenv.problems.vm.observation.shortlist import counts_one_chunk_size
+from allocenv.problems.vm.overloads import pin_on_overloaded
 from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.render import figure as render
 from allocenv.problems.vm.render.fragmentation import view_of_row
@@ -96,8 +97,8 @@ class VMRescheduling(Problem[BatchState, Cluster]):
             (like these sets), `varied` (new sizes and constraints every time), `scheduled` (new sizes that double,
             packed by best fit), `gpus` or `gridlocked` (synthetic GPU clusters, for the objectives `gpu:1` and `fill`),
             `mixed` (`scheduled`, `varied`, and `gridlocked` with 16 cores for each GPU), `t1` (simulated churn),
-            `medium` or `large` (real snapshots), snapshot files or a folder of them, a list of clusters, or a function
-            of `rng` that returns one.
+            `medium` or `large` (real snapshots), `google_training`, `google_validation` or `google` (like these sets),
+            snapshot files or a folder of them, a list of clusters, or a function of `rng` that returns one.
             For the objective `pending`, `calibrated` has pending pods, and files are limited to a single snapshot.
         n_pms: the number of machines of a synthetic cluster; the largest number where it varies.
         objective: what to minimise, such as `cpu:16` or, for GPUs, `fill`; see `reward/objective.py`.
@@ -162,9 +163,15 @@ class VMRescheduling(Problem[BatchState, Cluster]):
         """The source of the initial clusters. Of an `instance_supply`, it holds only the examples."""
         if self.instance_supply is not None:
             return FixedSource(self.instance_supply.examples)
-        if names := source_names(self.source):
-            return find_source(names, self.n_pms, self.places_vms)
-        return cast(Source, self.source)
+        if not (names := source_names(self.source)):
+            return cast(Source, self.source)
+
+        source = find_source(names, self.n_pms, self.places_vms)
+        if not isinstance(source, FixedSource):
+            return source
+
+        snapshots = tuple(pin_on_overloaded(snapshot, self.objective) for snapshot in source.clusters)
+        return replace(source, clusters=snapshots)
 
     @cached_property
     def compiled_objective(self) -> CompiledObjective:

@@ -9,7 +9,8 @@ from allocenv.core.solving.solver import SolverSpec
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.instances.sets import INSTANCE_SETS, SETS_FROM_REAL_DATA, VERSION
-from allocenv.problems.vm.instances.sources import REAL_SNAPSHOTS
+from allocenv.problems.vm.instances.sources import GOOGLE_PARTS, REAL_SNAPSHOTS
+from allocenv.problems.vm.overloads import overload_notes
 from allocenv.problems.vm.own_data import OWN_DATA
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.large.divide_and_conquer import divide_if_large, is_large
@@ -18,23 +19,26 @@ from allocenv.problems.vm.solvers.look_ahead import LookAhead
 from allocenv.problems.vm.solvers.registry import DESCRIPTIONS, solvers_for
 
 METRIC_LABELS = {"gain": "improvement of the objective", "moves": "migrations", "emptied": "machines emptied"}
+ORIGINS = {
+    **dict.fromkeys(SETS_FROM_REAL_DATA, origin.SEMI_SYNTHETIC),
+    **dict.fromkeys([*REAL_SNAPSHOTS, *GOOGLE_PARTS], origin.REAL),
+}
 
 
 def baselines(problem: VMRescheduling) -> Baselines:
     """Return the main baselines. The planner combines search and the exact solver, so neither does better."""
     solvers = solvers_for(problem)
     pretrained = "two_stage" if problem.has_engineered_graph else "vmr2l"
-    if not problem.places_vms and "look_ahead" not in solvers:  # as for emptying, where `greedy` is the only heuristic
-        return Baselines(naive="random", rule="greedy", search="planner", pretrained=pretrained)
+    if not problem.places_vms and "look_ahead" not in solvers:  # as for emptying or balancing
+        return Baselines("random", "greedy", search="planner", pretrained=pretrained, rivals=("fewest_first",))
 
     rule = "look_ahead"
     if problem.places_vms:
         rule = "ejection"
     elif "linear" in solvers and is_tuned_for(problem):
         rule = "linear"
-    return Baselines(
-        naive="greedy", rule=rule, search="planner", pretrained=pretrained, rivals=("look_ahead", "linear")
-    )
+    rivals = ("look_ahead", "linear", "best_fit")
+    return Baselines("greedy", rule, search="planner", pretrained=pretrained, rivals=rivals)
 
 
 def adapt_portfolio(problem: VMRescheduling, solvers: Mapping[str, SolverSpec]) -> dict[str, SolverSpec]:
@@ -50,26 +54,31 @@ def adapt_portfolio(problem: VMRescheduling, solvers: Mapping[str, SolverSpec]) 
 
 
 def notes(problem: VMRescheduling, clusters: Sequence[Cluster]) -> list[str]:
-    """Return a warning if moves have a price, since that is part of the rewards but not of the objective."""
-    if problem.move_price == 0:
-        return []
-    return [
-        "Caution: the objective leaves out move_price, so the ranking favours methods that ignore it, as the episodes "
-        "of our pretrained agents do. To compare methods at equal cost, limit max_moves instead."
-    ]
+    """Return cautions about overloaded machines, and about a price of moves, which only the rewards include."""
+    cautions = overload_notes(clusters, problem.objective)
+    if problem.move_price > 0:
+        cautions.append(
+            "Caution: the objective leaves out move_price, so the ranking favours methods that ignore it, as the "
+            "episodes of our pretrained agents do. To compare methods at equal cost, limit max_moves instead."
+        )
+    return cautions
 
 
 SPEC = ProblemSpec(
     VMRescheduling,
     solvers=solvers_for,
     solver_descriptions=DESCRIPTIONS,
-    solver_requirements={"linear": {"observation": "full", "objective": "cpu:16"}},
+    solver_requirements={
+        **{name: {"objective": "cpu:16"} for name in ("best_fit", "look_ahead", "annealing")},
+        "linear": {"observation": "full", "objective": "cpu:16"},
+        "fewest_first": {"objective": "empty"},
+    },
     adapt_portfolio=adapt_portfolio,
     instance_sets=SAMPLED_SETS | {name: instances.description for name, instances in INSTANCE_SETS.items()},
     instance_set_params={name: instances.params for name, instances in INSTANCE_SETS.items()},
     instance_set_version=VERSION,
     n_validation_instances=10,  # a step on 100 machines is slow, and the score varies little between clusters
-    origins=dict.fromkeys(SETS_FROM_REAL_DATA, origin.SEMI_SYNTHETIC) | dict.fromkeys(REAL_SNAPSHOTS, origin.REAL),
+    origins=ORIGINS,
     own_data=OWN_DATA,
     report=Report(baselines=baselines, notes=notes, metric_labels=METRIC_LABELS),
     observation_rules={"look_ahead": LookAhead()},

@@ -129,7 +129,9 @@ def plan_vm(
     if planned.document.tightened:
         rules = "; ".join(planned.document.tightened)
         warnings.append(f"Planned more strictly than the cluster's own rules demand: {rules}.")
-    if reading_seconds > (1 - MIN_SEARCH_FRACTION) * seconds:
+    if planned.result.out_of_time and not planned.result.proven and len(planned.document.moves) < max_moves:
+        warnings.append(f"The time limit has cut this plan short. Allow more than --seconds {seconds:g}.")
+    elif reading_seconds > (1 - MIN_SEARCH_FRACTION) * seconds:
         warnings.append(
             f"Reading took {reading_seconds:.1f} s, so the search had only {search_seconds:.1f} s: "
             "more --seconds may find more."

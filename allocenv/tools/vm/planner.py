@@ -14,6 +14,7 @@ from allocenv.core.solving.solver import SolverSpec
 from allocenv.planner import PlanResult
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.text import count_of, resolve_machine_names, vm_noun
+from allocenv.problems.vm.overloads import pin_on_overloaded
 from allocenv.problems.vm.pending import placeholder_mask
 from allocenv.problems.vm.problem import VMRescheduling, planning_problem
 from allocenv.problems.vm.reward.objective import CompiledObjective
@@ -229,7 +230,7 @@ class _PlanRequest:
     def _solve_after(self, repairs: Sequence[Repair], seconds: float) -> _Attempt:
         cluster = after_repairs(self.cluster, repairs)
         if not self.must_place_vms:  # placing VMs takes priority over keeping replicas apart
-            cluster = keep_replicas_apart(cluster)
+            cluster = pin_on_overloaded(keep_replicas_apart(cluster), self.objective)
 
         max_moves = self.max_moves - _count_limited(
             self.cluster, [repair.transfer for repair in repairs], self.drain_pms

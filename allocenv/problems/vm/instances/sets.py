@@ -12,7 +12,7 @@ from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.instances.calibrated import churned_cluster
 from allocenv.problems.vm.instances.families import ODD, PODS, family_cluster
 from allocenv.problems.vm.instances.overfull import OverfullSource
-from allocenv.problems.vm.instances.sources import openb_snapshot, real_snapshot
+from allocenv.problems.vm.instances.sources import GOOGLE_PARTS, google_cluster, openb_snapshot, real_snapshot
 
 VERSION = 1  # raise this whenever the instances of a set change
 
@@ -95,13 +95,26 @@ INSTANCE_SETS = {
     "large": InstanceSet(
         "ByteDance's Large snapshot: 1,176 machines, 4,546 VMs", lambda _: real_snapshot("large"), [0]
     ),
+    "google": InstanceSet(
+        "30 clusters of 100 machines, cut from one cell as Google's scheduler had filled it",
+        partial(google_cluster, "google"),
+        range(30),
+    ),
+    "google_validation": InstanceSet(
+        "30 other clusters of that cell, for tuning", partial(google_cluster, "google_validation"), range(30)
+    ),
+    "google_training": InstanceSet(
+        "the other 58 clusters of that cell, for training", partial(google_cluster, "google_training"), range(58)
+    ),
     "t1_validation": InstanceSet("like T1, with seeds 2000 to 2009; for tuning", _churned_medium, range(2000, 2010)),
     "odd_validation": InstanceSet("like `odd`, for tuning", _seeded(_odd_cluster, TUNING_SEED), range(20)),
     "pods_validation": InstanceSet(
         "like `pods`, for tuning", _seeded(_pods_cluster, TUNING_SEED), range(20), params={"objective": "cpu:4"}
     ),
 }
-SETS_FROM_REAL_DATA = ("t1", "t1_validation", "openb", "medium", "large")  # only the others can be extended
+
+# Only the other sets can be extended.
+SETS_FROM_REAL_DATA = ("t1", "t1_validation", "openb", "medium", "large", *GOOGLE_PARTS)
 
 
 def named_set(name: str) -> Iterator[tuple[str, Cluster]]:

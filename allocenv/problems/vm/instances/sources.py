@@ -22,7 +22,9 @@ from allocenv.utils.files.names import distinct_names
 from allocenv.utils.files.paths import data_file
 
 REAL_SNAPSHOTS = ("medium", "large")
-SOURCE_NAMES = (*CALIBRATIONS, "varied", "scheduled", "mixed", *FAMILIES, "gpus", "gridlocked", "t1", *REAL_SNAPSHOTS)
+GOOGLE_PARTS = {"google": "test", "google_validation": "validation", "google_training": "training"}  # their folders
+GENERATORS = (*CALIBRATIONS, "varied", "scheduled", "mixed", *FAMILIES, "gpus", "gridlocked", "t1")
+SOURCE_NAMES = (*GENERATORS, *REAL_SNAPSHOTS, *GOOGLE_PARTS)
 
 # A generated cluster may have up to MAX_VMS_FACTOR * (the example's VM count) + EXTRA_VMS VMs.
 MAX_VMS_FACTOR = 1.25
@@ -131,6 +133,8 @@ def find_source(names: Sequence[str], n_pms: int, places_vms: bool = False) -> S
         return GeneratedSource(medium, partial(_churn_for_training, medium))
     if name in REAL_SNAPSHOTS:
         return FixedSource((real_snapshot(name),))
+    if name in GOOGLE_PARTS:
+        return _read_source(_google_folders(name))
     if Path(name).exists():
         return _read_source([Path(name)])
 
@@ -152,9 +156,18 @@ def openb_snapshot() -> Cluster:
     return _read_cached(data_file("vm/openb/openb_pod_list_default.csv.gz"))
 
 
+def google_cluster(part: str, index: int) -> Cluster:
+    """Return a cluster of one of `GOOGLE_PARTS`. Raises MissingData as `real_snapshot` does."""
+    return _read_cached(_google_folders(part)[index])
+
+
 def snapshot_paths(path: Path) -> list[Path]:
     """Return the snapshots in a folder of them, or else the path itself."""
     return visible_entries(path) if _holds_snapshots(path) else [path]
+
+
+def _google_folders(part: str) -> list[Path]:
+    return visible_entries(data_file(f"vm/google2011/{GOOGLE_PARTS[part]}"))
 
 
 def _find_pending_source(name: str, n_pms: int) -> Source:

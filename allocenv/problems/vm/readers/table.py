@@ -170,15 +170,26 @@ def _read_vm_rows(path: Path, extended_resources: Sequence[str]) -> list[CsvRow]
 
 def _validate_rounding(rows: Sequence[CsvRow], column: str, unit: int, *, round_up: bool) -> None:
     """Raise InputError if rounding changes a column's total noticeably. Machines would then seem overloaded."""
-    cells = [row.require(column) for row in rows if row[column]]
+    n_rows = Counter(row[column] for row in rows)
+    cells = [row.require(column) for row in _distinct(rows, column) if row[column]]
     stored = [cell.scaled(unit, round_up=round_up) for cell in cells]
     exact = [unit * cell.real(0, INT_MAX) for cell in cells]
 
     errors = [abs(rounded - amount) for rounded, amount in zip(stored, exact, strict=True)]
-    if sum(errors) > MAX_ROUNDING * sum(exact):
+    total_error = sum(n_rows[cell.value] * error for cell, error in zip(cells, errors, strict=True))
+    total = sum(n_rows[cell.value] * amount for cell, amount in zip(cells, exact, strict=True))
+    if total_error > MAX_ROUNDING * total:
         step = "whole numbers" if unit == 1 else f"steps of 1/{unit}"
-        change = f"rounding to {step} changes this column's total by {sum(errors) / sum(exact):.1%}"
+        change = f"rounding to {step} changes this column's total by {total_error / total:.1%}"
         raise cells[errors.index(max(errors))].error(f"larger amounts, since {change}: multiply it in both files")
+
+
+def _distinct(rows: Sequence[CsvRow], *columns: str) -> list[CsvRow]:
+    """Return the first row with each combination of these cells. Parsing is slow, and most VMs are alike."""
+    first_rows: dict[tuple[str, ...], CsvRow] = {}
+    for row in rows:
+        first_rows.setdefault(tuple(map(row.value.get, columns)), row)
+    return list(first_rows.values())
 
 
 def _parse_size(row: CsvRow, *, round_up: bool) -> _Size:
@@ -239,7 +250,9 @@ def _parse_vm(row: CsvRow, extended_resources: Sequence[str], cells: tuple[int, 
 
 def _parse_running_vms(rows: Sequence[CsvRow], extended_resources: Sequence[str], pms: Mapping[str, PM]) -> list[VM]:
     """Return the VMs in file order. Those without `numa_nodes` are assigned nodes last, largest first."""
-    sizes = [_parse_size(row, round_up=True) for row in rows]
+    distinct_rows = _distinct(rows, "cpu", "memory_gib")
+    size_of = {(row["cpu"], row["memory_gib"]): _parse_size(row, round_up=True) for row in distinct_rows}
+    sizes = [size_of[row["cpu"], row["memory_gib"]] for row in rows]
     for row in rows:
         if row["pm"] not in pms:
             raise row.require("pm").error("the id of a machine in pms.csv")
@@ -295,6 +308,9 @@ def _parse_numa_nodes(row: CsvRow, pm: PM) -> tuple[int, ...]:
 
 def _choose_numa_nodes(row: CsvRow, pm: PM, free: Sequence[Mapping[str, int]], size: _Size) -> tuple[int, ...]:
     """Choose the NUMA nodes of a VM whose row names none."""
+    if len(free) == 1 and size.fits_in(free[0]):  # the usual case
+        return (0,)
+
     cells = _best_fit_nodes(free, size) or _emptiest_nodes(pm, free, size)
     if cells is None:
         raise row.require("cpu").error(f"at most what its host {pm.id} has")

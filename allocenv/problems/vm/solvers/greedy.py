@@ -10,6 +10,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import NO_ITEM, UNPLACED, has_room_in
+from allocenv.core.solving import clock
 from allocenv.jit import by_address, kernel
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.constraints import HOST, permits
@@ -46,6 +47,10 @@ from allocenv.problems.vm.solvers.moves import (
     write_move,
 )
 
+# A move looks at each VM and, at worst, at each pair of a profile and a machine.
+LOOKUPS_PER_SLICE = 20_000_000  # between two looks at the clock
+SECONDS_PER_SLICE = 0.01  # of the counted clock
+
 
 @by_address
 class Profiles(NamedTuple):
@@ -70,15 +75,20 @@ class Gains(NamedTuple):
     max_enter: Array  # [P]  an upper bound on the gain of entering any machine
 
 
-def greedy(cluster: Cluster, weights: CompiledObjective, max_moves: int) -> SearchResult:
-    """Repeat the best legal move until none gains, `max_moves` have been made, or the goal is reached."""
+def greedy(cluster: Cluster, weights: CompiledObjective, max_moves: int, seconds: float = np.inf) -> SearchResult:
+    """Repeat the best legal move until none gains, the moves or the time are used up, or the goal is reached."""
+    deadline = clock.now() + seconds
     layout = build_layout(cluster, weights)
-    moves = greedy_moves(layout, max_moves, weights.goal)
+    moves = greedy_moves(layout, max_moves, weights.goal, deadline=deadline)
     return result_of(layout, moves)
 
 
 def greedy_moves(
-    layout: Layout, max_moves: int, goal: float = -np.inf, initial_moves: LongArray | None = None
+    layout: Layout,
+    max_moves: int,
+    goal: float = -np.inf,
+    initial_moves: LongArray | None = None,
+    deadline: float = np.inf,
 ) -> IntArray:
     """Improve a layout in place as `greedy` does, and return the moves made, [n, 3].
 
@@ -87,6 +97,7 @@ def greedy_moves(
         max_moves: the maximum number of moves, excluding `initial_moves`.
         goal: the value of the objective at which to stop.
         initial_moves: moves to apply first, without a legality check, [m, 3].
+        deadline: the time of the `clock` at which to stop. A small cluster is finished in any case.
     """
     if initial_moves is None:
         initial_moves = np.zeros((0, N_MOVE_COLUMNS), np.int64)
@@ -95,8 +106,16 @@ def greedy_moves(
     goal_value = (layout.base - goal) / layout.unit
 
     moves = np.empty((max_moves, N_MOVE_COLUMNS), np.int32)
-    n_moves = _hill_climb(layout, gains, profiles, initial_moves, goal_value, moves)
-    return moves[:n_moves]
+    lookups_per_move = len(layout.vms) + len(profiles.example_vm) * len(layout.pms)
+    moves_per_slice = LOOKUPS_PER_SLICE // (lookups_per_move + 1) + 1
+
+    _prepare(layout, gains, profiles, initial_moves)
+    n_moves = 0
+    while True:
+        slice_end = n_moves + moves_per_slice
+        n_moves += _hill_climb(layout, gains, profiles, goal_value, moves[n_moves:slice_end])
+        if n_moves < slice_end or clock.charge(SECONDS_PER_SLICE) >= deadline:
+            return moves[:n_moves]
 
 
 def _profiles_of(layout: Layout) -> Profiles:
@@ -123,20 +142,22 @@ def _allocate_gains(layout: Layout, n_profiles: int) -> Gains:
 
 
 @kernel
-def _hill_climb(
-    layout: Layout, gains: Gains, profiles: Profiles, initial_moves: LongArray, goal_value: float, moves: IntArray
-) -> int:
-    """Fill `moves` with the best move of each turn, and return how many were made."""
+def _prepare(layout: Layout, gains: Gains, profiles: Profiles, initial_moves: LongArray) -> None:
+    """Make the initial moves, and compute all gains."""
     for i in range(initial_moves.shape[0]):
         vm, pm, variant = read_move(initial_moves, i)
         apply_move(layout, vm, pm, variant)
 
-    value, _ = total_value(layout)
     for pm in range(layout.pms.shape[0]):
         _refresh_machine(layout, gains, pm)
     for profile in range(profiles.example_vm.size):
         _find_best_pms(layout, gains, profile, profiles.example_vm[profile])
 
+
+@kernel
+def _hill_climb(layout: Layout, gains: Gains, profiles: Profiles, goal_value: float, moves: IntArray) -> int:
+    """Fill `moves` with the best move of each turn, and return how many were made."""
+    value, _ = total_value(layout)
     max_moves: int = moves.shape[0]
     for n_moves in range(max_moves):
         if value >= goal_value - EPSILON:

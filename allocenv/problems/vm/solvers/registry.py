@@ -15,14 +15,18 @@ from allocenv.problems.vm.pending import placeholder_mask, waiting_mask
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.reward.objective import CompiledObjective, Objective
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of, target_of
+from allocenv.problems.vm.solvers.annealing import anneal
 from allocenv.problems.vm.solvers.baselines import filter_score, pop, vector_packing
+from allocenv.problems.vm.solvers.best_fit import best_fit
 from allocenv.problems.vm.solvers.exact.solver import TOLERANCE, solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
+from allocenv.problems.vm.solvers.large.divide_and_conquer import Divided, is_large
 from allocenv.problems.vm.solvers.linear import solve_linearly
 from allocenv.problems.vm.solvers.look_ahead import Completion, LookAhead
 from allocenv.problems.vm.solvers.ordering import order_moves
 from allocenv.problems.vm.solvers.packing.drain import drain
 from allocenv.problems.vm.solvers.packing.ejection import eject
+from allocenv.problems.vm.solvers.packing.fewest_first import fewest_first
 from allocenv.problems.vm.solvers.packing.reachable import REACHABLE_TIME_FRACTION, search_reachable
 from allocenv.problems.vm.solvers.packing.room import make_room
 from allocenv.problems.vm.solvers.packing.savings import disruption_of, maximise_savings
@@ -55,7 +59,28 @@ def as_solver(name: str, search: Search) -> Solver:
 def _greedy(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
     if _only_empties(problem):  # single moves are too short-sighted: only a machine's last VM yields a gain
         return drain(cluster, problem.compiled_objective, problem.max_moves, options.seconds)
-    return greedy(cluster, problem.compiled_objective, problem.max_moves).moves
+    return greedy(cluster, problem.compiled_objective, problem.max_moves, options.seconds).moves
+
+
+def _best_fit(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
+    return best_fit(cluster, problem.compiled_objective, problem.max_moves, options.seconds)
+
+
+def _solve_by_best_fit(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> Solution:
+    """Follow the rule. With many sizes of VM it takes quadratic time, so a large cluster is divided."""
+    solver = as_solver("best_fit", _best_fit)
+    if is_large(problem):
+        solver = Divided(solver, max_rounds=1)
+    return solver(problem, cluster, options)
+
+
+def _fewest_first(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
+    return fewest_first(cluster, problem.compiled_objective, problem.max_moves, options.seconds)
+
+
+def _annealing(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
+    weights = problem.compiled_objective
+    return anneal(cluster, weights, problem.max_moves, options.seconds, options.draw_seed(), options.stop)
 
 
 def _ruin_recreate(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
@@ -183,11 +208,19 @@ SOLVERS = {
     "pop": _baseline_spec("pop", pop),
 }
 
-SINGLE_NODE_SOLVERS = SOLVERS | {"look_ahead": SolverSpec(LookAhead().solve, "start")}
+# Where `best_fit` is the best rule, the VMs have many sizes, and annealing is the better search.
+SINGLE_NODE_SOLVERS = SOLVERS | {
+    "best_fit": SolverSpec(_solve_by_best_fit, "quick"),
+    "look_ahead": SolverSpec(LookAhead().solve, "start"),
+    "annealing": SolverSpec(as_solver("annealing", _annealing), "anytime", only_after="best_fit"),
+}
 GRAPH_SOLVERS = SINGLE_NODE_SOLVERS | {"linear": SolverSpec(solve_linearly, "start")}
 
+EMPTYING_TO_GOAL_SOLVERS = {"fewest_first": SolverSpec(as_solver("fewest_first", _fewest_first), "quick")} | SOLVERS
+
 # Emptying machines requires tight packing, which takes more than a few moves of foresight.
-EMPTYING_SOLVERS = SOLVERS | {
+EMPTYING_SOLVERS = EMPTYING_TO_GOAL_SOLVERS | {
+    "greedy": SOLVERS["greedy"]._replace(role="none"),
     "ruin_recreate": SOLVERS["ruin_recreate"]._replace(role="none"),
     "emptying": SolverSpec(as_solver("emptying", _emptying), "anytime"),
 }
@@ -213,12 +246,15 @@ PENDING_SOLVERS = {name: spec._replace(role="none") for name, spec in SOLVERS.it
 #: For `allocenv list`.
 DESCRIPTIONS = {
     "greedy": "always makes the move with the best immediate gain",
+    "best_fit": "like greedy, but also prefers moves that leave almost nothing free, or almost a chunk",
+    "fewest_first": "with objective=empty: empties the machines with the fewest VMs into those that stay",
     "look_ahead": "also counts the gain of the moves that could follow",
     "linear": "ranks the moves by a tuned weighted sum of the graph's features",
     "filter_score": "moves the VM that causes the most fragments (HA in VMR2L, EuroSys 2025)",
     "vector_packing": "repacks a few VMs at a time by best fit (alpha-VBPP in VMR2L, EuroSys 2025)",
     "pop": "solves random parts of the cluster exactly (Narayanan et al., SOSP 2021)",
     "ruin_recreate": "a search that undoes and redoes parts of a plan (Schrimpf et al., 2000)",
+    "annealing": "simulated annealing over the placements within the move limit (Kirkpatrick et al., 1983)",
     "exact": "searches for a proven optimum, and gives a lower bound",
     "emptying": "with objective=empty: a search for machines to empty",
     "ejection": "with waiting VMs: moves the fewest VMs out of the way (Glover, 1996)",
@@ -236,8 +272,8 @@ def solvers_for(problem: VMRescheduling) -> dict[str, SolverSpec]:
         return BALANCING_SOLVERS
     if _only_frees_single_nodes(problem):
         return GRAPH_SOLVERS if problem.has_engineered_graph else SINGLE_NODE_SOLVERS
-    if _only_empties(problem) and problem.goal is None:
-        return EMPTYING_SOLVERS
+    if _only_empties(problem):
+        return EMPTYING_SOLVERS if problem.goal is None else EMPTYING_TO_GOAL_SOLVERS
     return SOLVERS
 
 

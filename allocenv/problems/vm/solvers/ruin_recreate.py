@@ -10,34 +10,27 @@ search spends the budget instead. Random *subsidies* let it start with moves tha
 
 from collections.abc import Callable
 from operator import attrgetter
-from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, IntArray, LongArray
+from allocenv.core import Array, IntArray
 from allocenv.core.solving import clock
 from allocenv.core.solving.solver import never
-from allocenv.jit import kernel
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.reward.fill import N_PODS
 from allocenv.problems.vm.reward.objective import CompiledObjective, coefficients_of, machine_fills
 from allocenv.problems.vm.solvers.greedy import greedy_moves
-from allocenv.problems.vm.solvers.layout import Layout, build_layout, copy_layout
+from allocenv.problems.vm.solvers.layout import build_layout, copy_layout
 from allocenv.problems.vm.solvers.moves import (
     EPSILON,
     MOVE_VM,
     N_MOVE_COLUMNS,
-    apply_move,
-    is_legal,
-    move_gain,
-    read_move,
-    total_value,
 )
+from allocenv.problems.vm.solvers.scoring import PlanScorer, ScoredPlan
 
 # Amounts are in chunks or GPUs, and were tuned on other clusters than the benchmark's.
 MIN_SUBSIDY = 0.001
 MAX_SUBSIDY = 0.3
-MIN_MOVE_PRICE = 1e-6  # of two plans with the same gain, the shorter one is better
 MAX_RUINED_FRACTION = 0.25  # of the moves
 MAX_RUINED_PMS = 13  # a larger part of a long plan is slow to recreate, and rarely comes out better
 SUBSIDISE_ALL_PROB = 0.3  # otherwise, only the VMs of a few machines are subsidised
@@ -46,12 +39,6 @@ MOVES_PER_SUBSIDISED_PM = 10  # at most one machine is subsidised for this many 
 # The work that the counted clock charges for a round
 SECONDS_PER_ROUND = 1e-3
 SECONDS_PER_PAIR = 6e-7  # for each pair of a machine and a shape
-
-
-class _Plan(NamedTuple):
-    moves: LongArray  # [n, 3]  legal in this order
-    gains: Array  # [n]  without the price
-    score: float  # the total gain up to the goal, minus the price of the moves
 
 
 def ruin_and_recreate(
@@ -81,7 +68,7 @@ def ruin_and_recreate(
     round_seconds = SECONDS_PER_ROUND + SECONDS_PER_PAIR * cluster.n_pms * len(cluster.shape_nodes)
 
     # A large cluster may get only this round. It is best if subsidies just break ties.
-    no_plan = search.evaluate(np.zeros((0, N_MOVE_COLUMNS)))
+    no_plan = search.scorer.evaluate(np.zeros((0, N_MOVE_COLUMNS)))
     plan = search.recreate(no_plan, subsidies=MIN_SUBSIDY * rng.random(cluster.n_vms))
     if start is not None:
         plan = max(search.extend(no_plan, start), plan, key=attrgetter("score"))
@@ -109,62 +96,34 @@ class _Search:
         self.rng = rng
 
         self.home = build_layout(cluster, weights)
-        self.price = np.maximum(self.home.price, MIN_MOVE_PRICE)
-        self.gain_at_goal = (self.home.base - weights.goal) / self.home.unit - total_value(self.home)[0]
+        self.scorer = PlanScorer(self.home, weights.goal)
 
         demand = cluster.demand[cluster.shape_of, cluster.variant_of]
         capacity = np.maximum(cluster.capacity.T[cluster.bin_of], 1)
         self.size = (demand / capacity).sum(axis=1)  # [M]  relative to its machine
         self.stranded = _stranded_amounts(cluster, weights)
 
-    def evaluate(self, moves: Array) -> _Plan:
-        """Return the plan of those moves that are legal when their turn comes, up to the step at which it is best."""
-        moves = moves.astype(np.int64)
-        gains = np.empty(len(moves))
-        _make_legal_moves(copy_layout(self.home), moves, gains)
-        moves = moves[np.isfinite(gains)]
-        gains = gains[np.isfinite(gains)]
-
-        scores = np.minimum(gains.cumsum(), self.gain_at_goal) - self.price[moves[:, MOVE_VM]].cumsum()
-        scores = np.append(min(0.0, self.gain_at_goal), scores)
-        n_moves = int(scores.argmax())
-        return _Plan(moves[:n_moves], gains[:n_moves], float(scores[n_moves]))
-
-    def ruin(self, plan: _Plan) -> _Plan:
+    def ruin(self, plan: ScoredPlan) -> ScoredPlan:
         """Drop the moves off a few random machines, and those that depend on them."""
         sources = self.cluster.bin_of[plan.moves[:, MOVE_VM]]
-        is_complete = len(sources) == self.max_moves or plan.gains.sum() >= self.gain_at_goal
+        is_complete = len(sources) == self.max_moves or plan.gains.sum() >= self.scorer.gain_at_goal
         min_ruined = 1 if is_complete else 0
         max_ruined = min(int(MAX_RUINED_FRACTION * len(sources)) + 1, MAX_RUINED_PMS)
         n_ruined = self.rng.integers(min_ruined, max_ruined + 1)
         is_ruined = np.isin(sources, self.rng.permutation(sources)[:n_ruined])
-        return self.evaluate(plan.moves[~is_ruined])
+        return self.scorer.evaluate(plan.moves[~is_ruined])
 
-    def recreate(self, plan: _Plan, subsidies: Array) -> _Plan:
+    def recreate(self, plan: ScoredPlan, subsidies: Array) -> ScoredPlan:
         """Spend the rest of the budget greedily, with a subsidy [M] in place of the price for the VMs that have one."""
         layout = copy_layout(self.home)._replace(price=np.where(subsidies > 0, -subsidies, self.home.price))
-        new_moves = greedy_moves(layout, self.max_moves - len(plan.moves), self.goal, plan.moves)
+        new_moves = greedy_moves(layout, self.max_moves - len(plan.moves), self.goal, plan.moves, self.deadline)
         return self.extend(plan, new_moves)
 
-    def extend(self, plan: _Plan, new_moves: IntArray) -> _Plan:
+    def extend(self, plan: ScoredPlan, new_moves: IntArray) -> ScoredPlan:
         """Return the plan followed by the moves, without those that have led to no gain."""
-        return self._prune(self.evaluate(np.vstack([plan.moves, new_moves])))
+        return self.scorer.prune(self.scorer.evaluate(np.vstack([plan.moves, new_moves])), self.deadline)
 
-    def _prune(self, plan: _Plan) -> _Plan:
-        """Drop detours and moves that are not worth their price, unless a gain depends on them. The last goes first."""
-        vms = plan.moves[:, MOVE_VM]
-        moves_twice = np.bincount(vms)[vms] > 1
-        is_doubtful = moves_twice | (plan.gains < self.price[vms])
-        for index in np.flatnonzero(is_doubtful)[::-1]:
-            if clock.tick() >= self.deadline:
-                break
-            if index < len(plan.moves):
-                candidate = self.evaluate(np.delete(plan.moves, index, axis=0))
-                if candidate.score > plan.score + EPSILON:
-                    plan = candidate
-        return plan
-
-    def draw_subsidies(self, plan: _Plan) -> Array:
+    def draw_subsidies(self, plan: ScoredPlan) -> Array:
         """Return a subsidy for each VM, [M]: for all of them, or for those of a few machines with stranded GPUs."""
         scale = MIN_SUBSIDY * (MAX_SUBSIDY / MIN_SUBSIDY) ** self.rng.random()
         subsidies: Array = scale * self.rng.random(self.cluster.n_vms)
@@ -187,14 +146,3 @@ def _stranded_amounts(cluster: Cluster, weights: CompiledObjective) -> Array:
     stranded = typical[:, N_PODS].sum() * (weights.fill_scale @ free) - machine_fills(weights, typical, free)
     has_movable_vm = np.isin(np.arange(cluster.n_pms), cluster.bin_of[cluster.can_move])
     return np.where(has_movable_vm, stranded, 0.0)
-
-
-@kernel
-def _make_legal_moves(layout: Layout, moves: LongArray, gains: Array) -> None:
-    """Make the moves [n, 3] that are legal when their turn comes. Write their gains [n], or -inf for the others."""
-    for i in range(moves.shape[0]):
-        vm, pm, variant = read_move(moves, i)
-        gains[i] = -np.inf
-        if is_legal(layout, vm, pm, variant):
-            gains[i] = move_gain(layout, vm, pm, variant)
-            apply_move(layout, vm, pm, variant)

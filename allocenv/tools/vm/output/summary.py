@@ -3,6 +3,7 @@
 import numpy as np
 
 from allocenv.problems.vm.cluster.text import count_of, vm_noun
+from allocenv.problems.vm.reward.objective import Objective, coefficients_of
 from allocenv.tools.vm.plan.transfers import MIN_GAIN
 from allocenv.tools.vm.planner import SnapshotPlan
 
@@ -148,9 +149,28 @@ def _guarantee(planned: SnapshotPlan) -> str:
         return "This is proven optimal" + ("." if has_fewest_moves else ", although a shorter plan may do as well.")
 
     gap = plan.after - result.bound
-    if plan.objective != "pending" and 0 <= gap < abs(plan.after):  # a looser bound is not informative
+    if plan.objective == "pending" or not 0 <= gap < np.inf:
+        return NO_BOUND
+    if counted_gap := _counted_gap(planned):
+        return counted_gap
+    if gap < abs(plan.after):  # a looser bound is not informative
         return f"This is at most {gap:.4f} above the optimum."
     return NO_BOUND
+
+
+def _counted_gap(planned: SnapshotPlan) -> str:
+    """Return a sentence on the most machines or chunks that a plan could free; empty for any other objective."""
+    plan = planned.document
+    objective = Objective.parse(plan.objective)
+    if objective.balance or objective.fill or len(objective.terms) + bool(objective.empty) != 1:
+        return ""
+
+    unit = coefficients_of(planned.cluster, planned.problem.compiled_objective).unit
+    n_freed = round((plan.before - plan.after) / unit)
+    max_freed = int((plan.before - planned.result.bound + MIN_GAIN) / unit)
+    if objective.empty:
+        return f"No plan within the move limit empties more than {count_of(max_freed, 'machine')}."
+    return f"It frees {count_of(n_freed, 'chunk')}, and no plan within the move limit frees more than {max_freed}."
 
 
 def _savings_guarantee(gap: float, has_prices: bool) -> str:

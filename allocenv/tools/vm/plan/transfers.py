@@ -18,6 +18,7 @@ Transfer = tuple[int, int, int]  # the indices of a VM, its target machine, and 
 
 MIN_GAIN = 1e-9  # smaller gains are rounding errors
 EQUALITY_TOLERANCE = 1e-12  # objective values this close count as equal
+LINKED = -1  # the label of all chains that a rule over several machines may connect
 
 
 def to_transfers(moves: IntArray) -> list[Transfer]:
@@ -111,7 +112,7 @@ def _drop_useless_once(
                 final.move(*origin)
 
             is_as_good = final.objective() <= objective + EQUALITY_TOLERANCE
-            if is_as_good and _are_legal_without(before, vm, kept_by_chain[chain]):
+            if is_as_good and _are_legal_without(before, vm, kept_by_chain[chain], chain == LINKED):
                 objective = final.objective()
                 continue
             if is_last:
@@ -130,11 +131,11 @@ def _independent_chains(cluster: Cluster, transfers: Sequence[Transfer]) -> list
     in_rack_group = np.isin(cluster.group_of[moves[:, 0]], np.flatnonzero(cluster.group_scope != HOST)).any(axis=1)
     in_spread = np.isin(moves[:, 0], list(cluster.spreads_of))
     is_linked = np.isin(chain_of, chain_of[in_rack_group | in_spread])
-    labels: list[int] = np.where(is_linked, -1, chain_of).tolist()
+    labels: list[int] = np.where(is_linked, LINKED, chain_of).tolist()
     return labels
 
 
-def _are_legal_without(current: MutableCluster, vm: int, later_transfers: Sequence[Transfer]) -> bool:
+def _are_legal_without(current: MutableCluster, vm: int, later_transfers: Sequence[Transfer], is_linked: bool) -> bool:
     """Return whether the later transfers are legal if `vm` does not move first. The placement is left as it was."""
     cluster = current.cluster
     source = current.bin_of[vm]
@@ -143,9 +144,15 @@ def _are_legal_without(current: MutableCluster, vm: int, later_transfers: Sequen
     if not has_rules and not affects_later:
         return True
 
+    if not is_linked:  # only the machine on which the VM stays is fuller than planned
+        affected_vms = {later_vm for later_vm, target, _ in later_transfers if target == source}
+        affected_vms.update(np.flatnonzero(current.bin_of == source).tolist())
+        later_transfers = [transfer for transfer in later_transfers if transfer[0] in affected_vms]
+
     origins = []
     for transfer in later_transfers:
-        if current.obstacle(*transfer) is not None:
+        _, target, _ = transfer
+        if (is_linked or target == source) and current.obstacle(*transfer) is not None:
             break
         origins.append(_move(current, transfer))
 

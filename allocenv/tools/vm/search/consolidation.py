@@ -32,13 +32,14 @@ def empty_by_price(
         cluster, problem.compiled_objective, problem.max_moves, seconds, seed, min_ratio=min_savings_ratio
     )
     solution = replace(solution_without_actions(), found_by="savings")
-    return SearchOutcome(PlanResult(solution, start=0.0, seconds=savings.seconds), to_transfers(savings.moves), savings)
+    result = PlanResult(solution, start=0.0, seconds=savings.seconds, out_of_time=savings.out_of_time)
+    return SearchOutcome(result, to_transfers(savings.moves), savings)
 
 
 def empty_by_size(
     search: PortfolioSearch, problem: VMRescheduling, cluster: Cluster, sizes: Array, seconds: float, seed: int
 ) -> SearchOutcome:
-    """Empty as much capacity as possible. The best plan for the unweighted machine count competes too.
+    """Empty as much capacity as possible. A user's agent counts machines instead, and its plan competes too.
 
     Args:
         sizes: the machine sizes from `machine_sizes`, [N].
@@ -48,14 +49,18 @@ def empty_by_size(
         machines_in_use = np.unique(cluster.after_moves(transfers).bin_of)
         return round(float(sizes[machines_in_use].sum()), 6), total_cost(cluster, transfers)
 
+    priced_cluster = replace(cluster, price=sizes)
+    if search.agent is None and search.solvers is None:
+        return empty_by_price(problem, priced_cluster, seconds, seed, SIZE_SAVINGS_RATIO)
+
     start_time = clock.now()
     by_count = search.run(problem, cluster, problem.max_moves, COUNTING_TIME_FRACTION * seconds, seed)
-    priced_cluster = replace(cluster, price=sizes)
     by_size = empty_by_price(problem, priced_cluster, (1 - COUNTING_TIME_FRACTION) * seconds, seed, SIZE_SAVINGS_RATIO)
 
     best = by_count if rank(by_count.transfers) <= rank(by_size.transfers) else by_size
     solution = replace(by_size.result.solution, found_by=best.result.solution.found_by)
     result = replace(by_size.result, solution=solution, seconds=clock.now() - start_time)
+    result.out_of_time = best.result.out_of_time
     return SearchOutcome(result, best.transfers, by_size.savings)
 
 

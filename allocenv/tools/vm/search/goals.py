@@ -64,8 +64,8 @@ def planned_objective(problem: VMRescheduling, given: Collection[str]) -> dict[s
     if len(objectives) > 1 or (objectives == ["pending"] and len(snapshots) > 1):
         raise UserError(
             f"{problem.source}: `plan vm` would choose the objective {' or '.join(objectives)} for these snapshots, "
-            "but training needs a single one other than pending. Choose it, as in --set objective=empty, and pass the "
-            "same to `plan vm --objective`."
+            "but they need a common one other than pending. Choose it, as in --set objective=empty, and pass the same "
+            "to `plan vm --objective`."
         )
     return {"objective": objectives[0]}
 

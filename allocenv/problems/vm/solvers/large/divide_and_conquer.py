@@ -115,7 +115,9 @@ def divide_if_large(problem: VMRescheduling, solvers: Mapping[str, SolverSpec]) 
     agents = [name for name, spec in solvers.items() if spec.learned and spec.role != "none"]
     heuristics = [name for name, spec in solvers.items() if spec.role == "start" and not spec.learned]
 
-    portfolio = {name: spec for name, spec in solvers.items() if name not in agents + heuristics}
+    # On the whole cluster, `greedy` could take all the time to find less than `best_fit` does.
+    left_out = [*agents, *heuristics, *(["greedy"] if "best_fit" in solvers else [])]
+    portfolio = {name: spec for name, spec in solvers.items() if name not in left_out}
     for name in agents + heuristics:
         portfolio[name] = solvers[name]._replace(solver=Divided(solvers[name].solver), role="quick")
 
@@ -309,10 +311,12 @@ def _solve_part(
     stop: Callable[[], bool] = never,
 ) -> IntArray:
     """Return the solver's moves for the cluster of one part, [n, 3], in the indices of the whole cluster."""
-    start_actions = actions_of(problem, job.part.to_local(job.start))
-    replayed = replay(problem, cluster, start_actions)
-    is_usable = len(start_actions) > 0 and not replayed.refused  # a part is stricter about racks than the cluster
-    start = Solution(start_actions, float(replayed.costs[-1])) if is_usable else None
+    start = None
+    if len(job.start):
+        start_actions = actions_of(problem, job.part.to_local(job.start))
+        replayed = replay(problem, cluster, start_actions)
+        if not replayed.refused:  # a part is stricter about racks than the cluster
+            start = Solution(start_actions, float(replayed.costs[-1]))
 
     actions = solver(problem, cluster, SolverOptions(seconds, np.random.default_rng(job.seed), start, stop)).actions
     if refused := replay(problem, cluster, actions).refused:

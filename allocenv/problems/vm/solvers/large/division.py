@@ -14,7 +14,7 @@ import numpy as np
 
 from allocenv.core import BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import room_mask
-from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import NO_GROUP, Cluster
 from allocenv.problems.vm.constraints import HOST, RACK
 
 MAX_POOL_FRACTION = 0.25  # VMs that may run on more of the machines find enough targets in a random part
@@ -80,6 +80,9 @@ class Divider:
         It cannot count the members of an anti-affinity group that are in the same domain but in another part. So its
         VMs are barred from the other racks or zones in which one of their groups is at its limit.
         """
+        return _without_absent_shapes_and_groups(self._bar_full_domains(part))
+
+    def _bar_full_domains(self, part: Part) -> Cluster:
         subcluster = self.cluster.subcluster(part.pms, part.vms)
         vms = np.flatnonzero((self.scope_of[subcluster.group_of] != HOST).any(axis=1))
         if len(vms) == 0:
@@ -96,6 +99,24 @@ class Divider:
         class_of = subcluster.class_of.copy()
         class_of[vms] = len(subcluster.allowed) + new_class_of
         return replace(subcluster, allowed=np.vstack([subcluster.allowed, new_classes]), class_of=class_of)
+
+
+def _without_absent_shapes_and_groups(cluster: Cluster) -> Cluster:
+    """Return the cluster with only its own VMs' shapes and groups. Solvers keep a table of each for every machine."""
+    shapes, shape_of = np.unique(cluster.shape_of, return_inverse=True)
+    groups = np.unique(cluster.group_of[cluster.group_of != NO_GROUP])
+    group_of = np.where(cluster.group_of == NO_GROUP, NO_GROUP, groups.searchsorted(cluster.group_of))
+
+    return replace(
+        cluster,
+        shape_nodes=cluster.shape_nodes[shapes],
+        shape_demand=cluster.shape_demand[shapes],
+        shape_of=shape_of.astype(np.int32),
+        group_of=group_of.astype(np.int32),
+        group_scope=cluster.group_scope[groups],
+        group_limit=cluster.group_limit[groups],
+        group_names=tuple(cluster.group_names[group] for group in groups),
+    )
 
 
 def find_pools(cluster: Cluster) -> list[LongArray]:

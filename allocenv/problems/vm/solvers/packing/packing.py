@@ -100,6 +100,16 @@ class Packing:
         other.current = copy_layout(self.current)
         return other
 
+    def make(self, moves: Sequence[Move]) -> None:
+        """Make legal moves of VMs that have not moved yet, each once."""
+        for move in moves:
+            relocate(self.current, *move)
+
+        self._open_moves = [*self._open_moves, *moves]
+        self._open_cost += float(sum(self.relative_cost[vm] for vm, _, _ in moves))
+        if self.is_large:
+            self._commit()
+
     def is_placed(self, vm: int) -> bool:
         """Return whether a waiting VM has left its placeholder."""
         return bool(self.current.vms[vm, BIN] != self.current.vms[vm, HOME_BIN])

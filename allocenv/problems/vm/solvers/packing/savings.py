@@ -22,6 +22,7 @@ from allocenv.problems.vm.solvers.exact.vm_classes import counts_of, placement_o
 from allocenv.problems.vm.solvers.layout import BIN
 from allocenv.problems.vm.solvers.moves import EPSILON, MOVE_PM, MOVE_VM, N_MOVE_COLUMNS
 from allocenv.problems.vm.solvers.ordering import order_moves
+from allocenv.problems.vm.solvers.packing.fewest_first import FewestFirst
 from allocenv.problems.vm.solvers.packing.packing import Packing
 
 # Karpenter's values
@@ -34,6 +35,13 @@ SMALL_SEARCH_SECONDS = 0.05  # the cap on that time for small clusters, whose mo
 MODEL_PLACES_PER_SECOND = 10_000  # (VM, place) pairs that the full model can handle per second
 RELAXATION_SECONDS = 0.2
 SECONDS_PER_ATTEMPT = 1e-3  # to set up the emptying of one machine, as charged to the counted clock
+
+# The rule `fewest_first` gives the search its start.
+MAX_RULE_PASSES = 200
+PASSES_PER_CANDIDATE = 2
+RULE_TIME_FRACTION = 0.25  # for the passes after the first
+SECONDS_PER_PASS = 3e-4  # besides placing the VMs, as charged to the counted clock
+MAX_EFFORT_NOISE = 3.0  # in moves
 
 # Trials per temperature
 TRIALS_FOR_ONE_MACHINE = 300
@@ -59,6 +67,7 @@ class SavingsPlan(NamedTuple):
     disruption: float  # the total cost of the moves
     gap: float  # how much higher another plan's value could be, as a fraction of the total machine price
     seconds: float  # the wall time of the search
+    out_of_time: bool  # the time was up before the first pass over the machines had ended
 
 
 def maximise_savings(
@@ -97,7 +106,10 @@ def maximise_savings(
     search_deadline = start_time + search_seconds
     deadline = start_time + seconds
 
-    best, bound = search.run(search_deadline)
+    first_moves = search.follow_rule(deadline)
+    out_of_time = clock.tick() >= deadline
+
+    best, bound = search.run(first_moves, search_deadline)
     moves = np.array(best.packing.moves, np.int32).reshape(-1, N_MOVE_COLUMNS)
     value = search.value(best)
 
@@ -116,6 +128,7 @@ def maximise_savings(
         disruption=float(cluster.cost[moves[:, MOVE_VM]].sum()),
         gap=max(bound - value, 0.0),
         seconds=min(clock.tick(), search_deadline) - start_time,
+        out_of_time=out_of_time,
     )
 
 
@@ -185,9 +198,25 @@ class _SavingsSearch:
         packing = Packing(cluster, weights, np.zeros(cluster.n_vms, np.bool_), max_moves, seed)
         self.initial = _Draft(packing, is_closed=self.n_held == 0, emptied=[])
 
-    def run(self, deadline: float) -> tuple[_Draft, float]:
-        """Return the best plan found by packing, and an upper bound on the value."""
-        best = self._empty_greedily(self.initial, deadline)
+        self.rule = FewestFirst(cluster, packing.start, max_moves)
+        emptying_costs = self._emptying_costs(self.initial)
+        self.is_worthwhile = self.relative_price > min_ratio * emptying_costs / self.total_disruption
+
+    def follow_rule(self, deadline: float, price_exponent: float = 1.0, noise: float = 0.0) -> IntArray:
+        """Return the moves of `fewest_first`, which takes the machines in the order of their effort over their price.
+
+        Args:
+            price_exponent: how much the prices count, from 0 to 1.
+            noise: the most that is added at random to the effort of a machine, in moves.
+        """
+        efforts = self.rule.efforts + noise * self.rng.random(self.cluster.n_pms)
+        ranks = efforts / np.maximum(self.relative_price, EPSILON) ** price_exponent
+        return self.rule.empty_in_order(ranks, self.is_worthwhile, deadline)
+
+    def run(self, first_moves: IntArray, deadline: float) -> tuple[_Draft, float]:
+        """Return the best plan found from the rule's moves and by packing, and an upper bound on the value."""
+        best = self._empty_greedily(self._best_pass(first_moves, deadline), deadline)
+        best = max(best, self._empty_greedily(self.initial, deadline), key=self.value)
 
         # Try the machines that would be best if VMs were divisible, with more and more headroom.
         bound = np.inf
@@ -257,6 +286,22 @@ class _SavingsSearch:
 
     def _is_out_of_time(self, deadline: float) -> bool:
         return clock.tick() >= deadline or self.stop()
+
+    def _best_pass(self, first_moves: IntArray, deadline: float) -> _Draft:
+        """Return the best of the rule's first moves, its passes in other orders, and no moves at all."""
+        passes_deadline = clock.tick() + RULE_TIME_FRACTION * (deadline - clock.now())
+        passes = [first_moves[:0], first_moves]
+        for _ in range(min(PASSES_PER_CANDIDATE * len(self.candidates), MAX_RULE_PASSES)):
+            if clock.charge(SECONDS_PER_PASS) >= passes_deadline or self.stop():
+                break
+            passes.append(self.follow_rule(passes_deadline, self.rng.random(), MAX_EFFORT_NOISE * self.rng.random()))
+        moves = max(passes, key=self.value_of_moves)
+
+        draft = self.initial.copy()
+        draft.packing.make([(vm, pm, variant) for vm, pm, variant in moves.tolist()])
+        draft.emptied.extend(_emptied_machines(self.cluster, moves).tolist())
+        draft.is_closed[draft.emptied] = True
+        return draft
 
     def _cost(self, draft: _Draft) -> float:
         return float(sum(self.cluster.cost[vm] for vm, _, _ in draft.packing.moves))
