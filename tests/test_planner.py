@@ -343,3 +343,28 @@ def test_the_seed_determines_the_random_streams_of_all_solvers():
 
     assert random_draws(3) == random_draws(3)
     assert random_draws(3) != random_draws(4)
+
+
+@pytest.mark.parametrize(("n_placed_by_rule", "expected_search"), [(1, "general"), (2, "special")])
+def test_a_special_search_replaces_the_others_only_after_its_rule(n_placed_by_rule, expected_search):
+    searches = {"general": FakeSolver(0), "special": FakeSolver(0)}
+    solvers = {
+        "first": SolverSpec(FakeSolver(1), "quick"),
+        "rule": SolverSpec(FakeSolver(n_placed_by_rule), "quick"),
+        "general": SolverSpec(searches["general"], "anytime"),
+        "special": SolverSpec(searches["special"], "anytime", only_after="rule"),
+    }
+
+    run_portfolio(Toy(), CAPACITIES, solvers, seconds=0.01)
+
+    assert [name for name, search in searches.items() if search.starts] == [expected_search]
+
+
+@pytest.mark.parametrize(("n_placed_in_time", "is_out_of_time"), [(1, True), (3, False)])
+def test_a_run_is_out_of_time_if_its_plan_is_from_an_interrupted_heuristic(n_placed_in_time, is_out_of_time):
+    solvers = {
+        "fast": SolverSpec(FakeSolver(n_placed_in_time), "quick"),
+        "slow": SolverSpec(FakeSolver(2, uses_all_time=True), "quick"),
+    }
+
+    assert run_portfolio(Toy(), CAPACITIES, solvers, seconds=0.01).out_of_time == is_out_of_time

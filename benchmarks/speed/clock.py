@@ -31,7 +31,7 @@ class Case(NamedTuple):
     methods: tuple[str, ...]
 
 
-_FOR_CHUNKS = ("two_stage_beam", "vmr2l_sampled", "ruin_recreate", "planner")
+_FOR_CHUNKS = ("two_stage_beam", "vmr2l_sampled", "ruin_recreate", "annealing", "planner")
 _FOR_MISSIONS = ("two_stage_beam", "two_stage_sampled", "annealing")
 
 CASES = {

@@ -1,5 +1,6 @@
 """The converters from published files to the readers' formats, each on a file small enough to check by eye."""
 
+import gzip
 import json
 import os
 import pickle
@@ -7,7 +8,7 @@ import struct
 
 import pytest
 
-from allocenv.datasets.converters import budget, common, storage, task, voting
+from allocenv.datasets.converters import budget, common, google, storage, task, voting
 from allocenv.datasets.converters.safe_pickle import load_pickle
 from allocenv.utils.files.compressed import zstd
 
@@ -146,3 +147,21 @@ def test_answers_of_all_models_are_numbered_together():
     assert cut[3] != number
     assert cut[4:] == ["0", "50000", "1"]
     assert unanswered[3] == "-1"
+
+
+def test_googles_snapshot_has_the_production_tasks_of_time_0_on_machines_that_can_hold_them():
+    machines = ["0,7,0,p,0.5,0.25", "0,5,0,p,0.25,0.25", "9,8,0,p,0.5,0.5"]
+    tasks = [
+        "0,,40,0,7,1,user,3,9,0.125,0.0625,0,1",  # it needs a machine of its own within its job
+        "0,,41,3,7,1,user,3,11,0.0625,0.125,0,0",
+        "0,,42,0,7,1,user,3,8,0.125,0.125,0,0",  # no production task
+        "0,,43,0,,0,user,3,9,0.125,0.125,0,0",  # only submitted
+        "0,,44,0,5,1,user,3,9,0.375,0.125,0,0",  # more cores than machine 5 has
+        "9,,45,0,7,1,user,3,9,0.125,0.125,0,0",
+    ]
+    originals = {name: gzip.compress("\n".join(rows).encode()) for name, rows in (("m", machines), ("t", tasks))}
+
+    pms, vms = (content.decode().split() for content in google.snapshots(originals))
+
+    assert pms == ["id,cpu,memory_gib", "7,64.0,32.00"]
+    assert vms == ["id,pm,cpu,memory_gib,group", "40-0,7,16.000,8.0000,40", "41-3,7,8.0000,16.000,"]

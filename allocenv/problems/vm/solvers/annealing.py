@@ -5,7 +5,7 @@ valued with the potential of `best_fit`. Displacing a VM has a price, which rise
 while it does not.
 
 Every placement can be reached with one move for each displaced VM. The moves between machines form no cycle, so a
-machine's VMs can leave before others arrive. In between, some may switch to other NUMA nodes, but all in the same way.
+machine's VMs can leave before others arrive. In between, some may switch NUMA nodes, but not in opposite directions.
 """
 
 from collections.abc import Callable
@@ -62,6 +62,7 @@ START_PRICE = 0.5
 MIN_PRICE = 0.01
 PRICE_STEP = 0.1  # after each stage, relative to the temperature
 
+PRUNING_FRACTION = 0.03  # of the time, to drop the moves that have only raised the potential
 PMS_PER_TRIAL = 48
 TRIALS_PER_STAGE = 500
 COUNTED_TRIALS_PER_SECOND = 1.4e6
@@ -115,7 +116,7 @@ def anneal(
         cluster: the initial cluster.
         weights: the objective, which should count chunks on single NUMA nodes.
         max_moves: the maximum number of moves.
-        seconds: the time limit, over which the temperature falls.
+        seconds: the time limit, over which the temperature falls once.
         seed: the random seed.
         stop: ends the search early once it returns True.
     """
@@ -125,20 +126,22 @@ def anneal(
     guide = with_potential(layout, POTENTIAL_WEIGHT)
     walk = _start_walk(cluster, max_moves, seed)
 
+    cooling_seconds = (1 - PRUNING_FRACTION) * seconds
     price = START_PRICE
     while len(walk.movable_vms) and not stop():
         elapsed = clock.charge(TRIALS_PER_STAGE / COUNTED_TRIALS_PER_SECOND) - start_time
-        if elapsed >= seconds:
+        if elapsed >= cooling_seconds:
             break
 
-        temperature = START_TEMPERATURE * (END_TEMPERATURE / START_TEMPERATURE) ** (elapsed / seconds)
+        temperature = START_TEMPERATURE * (END_TEMPERATURE / START_TEMPERATURE) ** (elapsed / cooling_seconds)
         _run_stage(layout, guide, home, walk, temperature, price)
 
         direction = 1 if walk.n_displaced[CURRENT] == max_moves else -1
         price = max(price + direction * PRICE_STEP * temperature, MIN_PRICE)
 
     moves = _in_legal_order(cluster, walk.best_moves[: walk.n_displaced[BEST]])
-    return PlanScorer(home, weights.goal).evaluate(moves).moves.astype(np.int32)
+    scorer = PlanScorer(home, weights.goal)
+    return scorer.prune(scorer.evaluate(moves), start_time + seconds).moves.astype(np.int32)
 
 
 def _start_walk(cluster: Cluster, max_moves: int, seed: int) -> Walk:
@@ -273,19 +276,25 @@ def _stays_reachable(layout: Layout, home: Layout, walk: Walk, vm: int, pm: int,
 
 @kernel
 def _switches_alike(layout: Layout, vm: int, variant: int) -> bool:
-    """Return whether all other VMs that switch within the VM's home leave and enter the same NUMA nodes as it does."""
+    """Return whether this switch within the VM's home opposes no other: no NUMA node is both left and entered."""
     home_pm = layout.vms[vm, HOME_BIN]
-    n_variants = layout.n_variants[layout.vms[vm, SHAPE]]
 
     other = layout.pms[home_pm, FIRST]  # `relocate` leaves every VM in the list of its home
     while other != NO_ITEM:
-        if other != vm and layout.vms[other, BIN] == home_pm and is_displaced(layout.vms, other):
-            has_same_source = layout.vms[other, HOME_VARIANT] == layout.vms[vm, HOME_VARIANT]
-            has_same_target = layout.vms[other, VARIANT] == variant
-            if not (has_same_source and has_same_target and layout.n_variants[layout.vms[other, SHAPE]] == n_variants):
-                return False
+        if other != vm and layout.vms[other, BIN] == home_pm:
+            for resource in range(layout.free.shape[1]):
+                others_extra = _extra_demand(layout, other, layout.vms[other, VARIANT], resource)
+                if others_extra * _extra_demand(layout, vm, variant, resource) < 0:
+                    return False
         other = layout.vms[other, NEXT]
     return True
+
+
+@kernel
+def _extra_demand(layout: Layout, vm: int, variant: int, resource: int) -> float:
+    """Return how much more of a resource the VM takes as `variant` than it did at first."""
+    shape = layout.vms[vm, SHAPE]
+    return float(layout.demand[shape, variant, resource] - layout.demand[shape, layout.vms[vm, HOME_VARIANT], resource])
 
 
 @kernel

@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 
+from allocenv.problems.vm.solvers import greedy as module
 from allocenv.problems.vm.solvers.greedy import greedy
 from tests.reference import vm_reference as reference
 from tests.support.vm_examples import compiled_objective_of, random_cluster, two_node_cluster
@@ -64,3 +65,15 @@ def test_greedy_stops_at_the_goal():
 def test_a_limit_of_zero_moves_gives_an_empty_plan():
     cluster = two_node_cluster(2, [(0, (0,), 28)])
     assert len(greedy(cluster, compiled_objective_of(cluster), max_moves=0).moves) == 0
+
+
+def test_the_time_limit_ends_the_plan_early_and_changes_none_of_its_moves(monkeypatch):
+    cluster = random_cluster(np.random.default_rng(0), n_pms=30, n_vms=150)
+    objective = compiled_objective_of(cluster)
+    whole_plan = greedy(cluster, objective, max_moves=50).moves.tolist()
+
+    monkeypatch.setattr(module, "LOOKUPS_PER_SLICE", 1)  # a slice for each move
+
+    assert len(whole_plan) > 3
+    assert greedy(cluster, objective, 50).moves.tolist() == whole_plan
+    assert greedy(cluster, objective, 50, seconds=2.5 * module.SECONDS_PER_SLICE).moves.tolist() == whole_plan[:3]
