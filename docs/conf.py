@@ -74,6 +74,7 @@ NAVIGATION = {
     ],
     "Results": [
         "docs/results/README",
+        "docs/results/recorded_systems",
         "docs/results/leaderboard",
         "docs/results/classical",
         "docs/results/sb3",

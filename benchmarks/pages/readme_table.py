@@ -8,6 +8,7 @@ The runs have the default configs and fresh seeds. A run that is already in the 
 
 import argparse
 import json
+from collections.abc import Sequence
 from pathlib import Path
 from statistics import fmean
 from typing import Any
@@ -77,6 +78,14 @@ def table() -> str:
     return f"{markdown_grid(headers, rows)}\n\n{footer}\n"
 
 
+def difference_text(interval: Sequence[float], objective: float, verdict: str) -> str:
+    """Return a difference of costs (mean, low, high) in per cent of an objective, as in `1.2% ± 0.2 better`."""
+    difference, low, high = (100 * value / objective for value in interval)
+    if verdict == "undecided":
+        verdict = f"{'ahead' if difference < 0 else 'behind'}, {verdict}"
+    return f"{abs(difference):.1f}% ± {(high - low) / 2:.1f} {verdict}"
+
+
 def _row(problem: str, figures: dict[str, Any]) -> list[str]:
     objective, decimals = OBJECTIVES[problem]
     objectives = figures["objectives"]
@@ -86,20 +95,14 @@ def _row(problem: str, figures: dict[str, Any]) -> list[str]:
         mean, low, high = (format_number(value, decimals) for value in (fmean(values), min(values), max(values)))
         return mean if len(values) == 1 else f"{mean} ({low} to {high})"
 
-    difference, low, high = (
-        100 * value / objectives[figures["heuristic"]][0] for value in figures["differences"]["two_stage"]
-    )
-    verdict = figures["verdicts"]["two_stage"]
-    if verdict == "undecided":
-        verdict = f"{'ahead' if difference < 0 else 'behind'}, {verdict}"
-
+    heuristic_objective = objectives[figures["heuristic"]][0]
     return [
         problem,
         f"{objective} {ObjectiveLabel(higher_is_better=figures['higher_is_better']).arrow}",
         mean_and_range(figures["naive"]),
         mean_and_range(figures["heuristic"]),
         mean_and_range("two_stage"),
-        f"{abs(difference):.1f}% ± {(high - low) / 2:.1f} {verdict}",
+        difference_text(figures["differences"]["two_stage"], heuristic_objective, figures["verdicts"]["two_stage"]),
         mean_and_range("maskable_ppo"),
     ]
 

@@ -79,14 +79,14 @@ def test_a_plan_uses_up_no_real_chunk_to_free_an_invented_one(tmp_path):
 
 
 def test_the_gap_to_the_optimum_is_given_in_chunks(tmp_path):
-    plan = allocenv.plan("vm", many_sizes(tmp_path, 40), objective="cpu:16", max_moves=80, seconds=0.002)
+    plan = allocenv.plan("vm", many_sizes(tmp_path, 40), objective="cpu:32", max_moves=30, seconds=0.002)
 
     pattern = r"It frees (\d+) chunks, and no plan within the move limit frees more than (\d+)\."
     n_freed, max_freed = map(int, re.search(pattern, " ".join(str(plan).split())).groups())
     before = plan.planned.cluster
     after = before.after_moves(plan.planned.moves)
-    n_before, n_after = (((cluster.capacity - cluster.used)[0] // 16_000).sum() for cluster in (before, after))
-    assert n_freed == n_after - n_before < max_freed <= (before.capacity - before.used)[0].sum() // 16_000 - n_before
+    n_before, n_after = (((cluster.capacity - cluster.used)[0] // 32_000).sum() for cluster in (before, after))
+    assert n_freed == n_after - n_before < max_freed <= (before.capacity - before.used)[0].sum() // 32_000 - n_before
 
 
 def test_a_plan_that_the_time_limit_has_cut_short_says_so(tmp_path, monkeypatch):

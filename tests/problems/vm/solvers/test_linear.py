@@ -37,8 +37,8 @@ def test_there_is_no_such_rule_without_a_graph(params):
 
 
 @pytest.mark.slow
-def test_the_planner_frees_more_chunks_among_small_pods_with_the_rule():
-    problem = VMRescheduling(source="pods", objective="cpu:4", n_pms=24, max_moves=12)
+def test_the_planner_frees_more_gpus_with_the_rule():
+    problem = VMRescheduling(source="gridlocked", objective="gpu:1", n_pms=40, max_moves=20)
     portfolio = default_portfolio(problem)
     without_rule = {name: spec for name, spec in portfolio.items() if name != "linear"}
 

@@ -1,0 +1,133 @@
+"""Write the tables of the page "Recorded systems".
+
+python -m benchmarks.pages.recorded_systems                    # write them from the stored figures
+python -m benchmarks.pages.recorded_systems --rerun [NAME...]  # first evaluate again; this needs the real data
+
+The table of the language model is made from the runs of `benchmarks.smollm.run`, which are never repeated here.
+"""
+
+import argparse
+import json
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+import numpy as np
+
+import allocenv
+from allocenv.core.reporting.decimals import decimals_for, format_number
+from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.evaluation import kinds
+from allocenv.evaluation.analysis.summary import best_rule, summarize, values_by_instance
+from allocenv.evaluation.tables.text import markdown_grid
+from allocenv.utils.files.io import write_atomically
+from benchmarks.pages.marks import ROOT, STORED, replace_table
+from benchmarks.pages.readme_table import difference_text
+from benchmarks.smollm import report as smollm
+
+PAGE = ROOT / "docs" / "results" / "recorded_systems.md"
+FIGURES_FILE = STORED / "recorded_systems.json"
+
+ROLES = {kinds.NAIVE: "naive baseline", kinds.RULE: "heuristic", kinds.PRETRAINED: "agent", kinds.PLANNER: "search"}
+
+
+class Evaluation(NamedTuple):
+    """The arguments of `allocenv evaluate` for one table."""
+
+    problem: str
+    instances: str
+    against: str = "naive,rule,pretrained"
+    params: Mapping[str, Any] = {}
+
+    @property
+    def command(self) -> str:
+        settings = "".join(f" --set {name}={value}" for name, value in self.params.items())
+        return f"allocenv evaluate {self.problem} --instances {self.instances}{settings} --against {self.against}"
+
+
+EVALUATIONS = {
+    "google-chunks": Evaluation("vm", "google", "naive,rule,pretrained,planner"),
+    "google-empty": Evaluation("vm", "google", "naive,rule,planner", {"objective": "empty"}),
+    "hosting-placement": Evaluation("storage", "hosting"),
+    "hosting-migration": Evaluation("storage/migration", "hosting"),
+    "san-francisco": Evaluation("task", "san_francisco"),
+}
+
+
+def measure(evaluation: Evaluation, processes: int | None) -> dict[str, Any]:
+    """Run an evaluation, and return the figures of its table. All but the best of the heuristics are left out."""
+    problem, instances, against, params = evaluation
+    results = allocenv.evaluate(problem, instances=instances, against=against, params=params, processes=processes)
+    final = results.final()
+    heuristic = best_rule(results)
+    assert heuristic is not None
+
+    summaries = [summary for summary in summarize(results) if summary.kind != kinds.RULE or summary.method == heuristic]
+    return {
+        "origin": results.origin,
+        "objective": results.objective,
+        "higher_is_better": results.higher_is_better,
+        "heuristic": heuristic,
+        "methods": {
+            summary.method: {
+                "kind": summary.kind,
+                "costs": values_by_instance(final, summary.method).mean(axis=1).tolist(),
+                "difference": [*summary.difference],
+                "verdict": summary.verdict,
+            }
+            for summary in summaries
+        },
+    }
+
+
+def tables() -> dict[str, str]:
+    """Return each table with its footer, by the name of its marks."""
+    stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))
+    evaluated = {name: _table(evaluation, stored[name]) for name, evaluation in EVALUATIONS.items()}
+    return evaluated | {"smollm": smollm.table()}
+
+
+def _table(evaluation: Evaluation, figures: dict[str, Any]) -> str:
+    label = ObjectiveLabel(higher_is_better=figures["higher_is_better"])
+    heuristic = figures["heuristic"]
+    methods = figures["methods"]
+    heuristic_costs = np.array(methods[heuristic]["costs"])
+    decimals = decimals_for([heuristic_costs.mean()])
+
+    rows = []
+    for name in sorted(methods, key=lambda name: list(ROLES).index(methods[name]["kind"])):
+        method = methods[name]
+        costs = np.array(method["costs"])
+        comparison = ["", ""]
+        if name != heuristic:
+            mean_text = difference_text(method["difference"], abs(heuristic_costs.mean()), method["verdict"])
+            comparison = [mean_text, _worst_case(costs, heuristic_costs)]
+        rows.append([name, ROLES[method["kind"]], format_number(label.natural(costs.mean()), decimals), *comparison])
+
+    headers = ["method", "kind", f"{figures['objective']} {label.arrow}", f"against {heuristic}", "at its worst"]
+    footer = f"`{evaluation.command}`; {len(heuristic_costs)} instances; {figures['origin']}."
+    return f"{markdown_grid(headers, rows)}\n\n{footer}\n"
+
+
+def _worst_case(costs: np.ndarray, heuristic_costs: np.ndarray) -> str:
+    """Return the largest loss on one instance, in per cent of the heuristic's result there."""
+    loss = 100 * ((costs - heuristic_costs) / np.abs(heuristic_costs)).max()
+    return "equal" if loss == 0 else f"{abs(loss):.1f}% {'worse' if loss > 0 else 'better'}"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--rerun", nargs="*", choices=EVALUATIONS, metavar="NAME", help=", ".join(EVALUATIONS))
+    parser.add_argument("--processes", type=int, help="the processes of each evaluation")
+    arguments = parser.parse_args()
+
+    for name in [] if arguments.rerun is None else arguments.rerun or EVALUATIONS:
+        figures = measure(EVALUATIONS[name], arguments.processes)
+        stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8")) if FIGURES_FILE.exists() else {}
+        write_atomically(FIGURES_FILE, json.dumps(stored | {name: figures}) + "\n")
+
+    for name, table in tables().items():
+        replace_table(PAGE, name, table)
+
+
+if __name__ == "__main__":
+    main()
