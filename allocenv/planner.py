@@ -156,7 +156,6 @@ class _Portfolio:
         self.workers = workers
         self.listener = listener
 
-        self.start_time = clock.tick()
         self.lock = threading.Lock()
         self.proven = threading.Event()
         self.failures: dict[str, str] = {}  # solver -> reason
@@ -171,6 +170,8 @@ class _Portfolio:
         self.best_rank: tuple[float, ...] = (np.inf,)
         if problem.may_stop:
             self.best_rank = (0.0, *problem.sort_key(unchanged.costs, unchanged.rewards))
+
+        self.start_time = clock.tick()  # only now, since the replay of a large instance could take all the time
 
     def run(self) -> PlanResult:
         for name in self._solvers_with_role("quick"):

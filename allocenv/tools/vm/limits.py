@@ -49,6 +49,8 @@ def limiting_option(planned: SnapshotPlan, replan: Replanner, max_moves: int, wo
     stops_repairing = len(plan.moves) >= max_moves and _shortfall(plan).n_unrepaired > 0
     if is_complete(planned) and not gains_nothing and not stops_repairing:
         return ""
+    if planned.result.out_of_time and not planned.result.proven:  # a still shorter search would tell nothing
+        return ""
 
     n_movable = int(np.count_nonzero(planned.cluster.can_move))
     if n_movable > max_moves:

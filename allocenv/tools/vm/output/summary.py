@@ -78,6 +78,8 @@ def _objective_outcome(planned: SnapshotPlan) -> str:
         return f"{_objective_change(planned)} with {moves}"
     if plan.violations:
         return f"no move found: {_unchanged_state(planned)}"
+    if planned.result.out_of_time and not planned.result.proven:
+        return f"No gain found in time: {_unchanged_state(planned)}"
     if planned.limit:
         return f"No gain within the limits: {_unchanged_state(planned)}"
     if planned.suggestion:
