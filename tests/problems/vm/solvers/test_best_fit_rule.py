@@ -4,7 +4,9 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.problems.vm.solvers.best_fit import POTENTIAL_WEIGHT, best_fit
+from allocenv.problems.vm.solvers.best_fit import POTENTIAL_WEIGHT, best_fit, with_potential
+from allocenv.problems.vm.solvers.layout import build_layout
+from allocenv.problems.vm.solvers.moves import total_value
 from tests.reference import vm_reference as reference
 from tests.reference.vm_rules_reference import value_with_potential
 from tests.support.vm_examples import CORE, compiled_objective_of, random_cluster, two_node_cluster
@@ -14,6 +16,15 @@ pytestmark = pytest.mark.slow
 
 def value(cluster, places):
     return value_with_potential(cluster, places, 16 * CORE, POTENTIAL_WEIGHT)
+
+
+def test_the_potential_is_that_of_its_definition():
+    rng = np.random.default_rng(0)
+    for _ in range(10):
+        cluster = random_cluster(rng, n_pms=4, n_vms=14)
+        layout = with_potential(build_layout(cluster, compiled_objective_of(cluster)), POTENTIAL_WEIGHT)
+
+        assert total_value(layout)[0] == pytest.approx(value(cluster, reference.home(cluster)))
 
 
 def test_every_move_is_the_legal_one_with_the_highest_value():
