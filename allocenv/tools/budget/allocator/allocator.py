@@ -39,7 +39,8 @@ from allocenv.utils.errors import UserError
 
 VALUE_PER_TOKEN = "value_per_token"
 KNAPSACK_RL = "knapsack_rl"
-RULES = (VALUE_PER_TOKEN, KNAPSACK_RL)
+SHUFFLE = "shuffle"
+RULES = (VALUE_PER_TOKEN, SHUFFLE, KNAPSACK_RL)
 
 DEFAULT_GROUP_SIZE = 3  # the most value per rollout, for nearly any success rate
 DEFAULT_MIN_SHARE = 0.5
@@ -63,8 +64,9 @@ class Allocator:
             learned about them, and a batch avoids taking two of them. A saved state fits only the same ids in the same
             order.
         group_size: the rollouts per chosen prompt.
-        rule: `value_per_token` chooses prompts for equal groups. `knapsack_rl` (arXiv 2509.25849) takes all prompts in
-            turn and gives them unequal groups, whose mean is `group_size`.
+        rule: `value_per_token` chooses prompts for equal groups. `shuffle` takes all prompts in turn, as a plain data
+            loader does, and is the baseline to compare with. `knapsack_rl` (arXiv 2509.25849) also takes them in turn,
+            but gives them unequal groups, whose mean is `group_size`.
         agent: an agent for `budget` that ranks the prompts in place of the heuristic: anything that `allocenv.load`
             accepts. It needs the full installation.
         min_share: every source gets at least this fraction of the prompts that it would get at random. With 0, the
@@ -92,8 +94,8 @@ class Allocator:
         self.rule = rule
         if rule not in RULES:
             raise UserError(f"Expected a rule, one of {', '.join(RULES)}; got {rule!r}.")
-        if agent is not None and rule == KNAPSACK_RL:
-            raise UserError("Expected either an agent or the rule knapsack_rl, got both.")
+        if agent is not None and rule != VALUE_PER_TOKEN:
+            raise UserError(f"Expected either an agent or the rule {rule}, got both.")
         if not 0 <= min_share <= 1:
             raise UserError(f"Expected min_share from 0 to 1, got {min_share}.")
 
@@ -148,7 +150,7 @@ class Allocator:
             return np.repeat(rows, sizes)
 
         if candidates is None:
-            n_candidates = n_groups if self._is_shuffling else min(n_groups * self.group_size, self.n_prompts)
+            n_candidates = n_groups if self._chooses_at_random else min(n_groups * self.group_size, self.n_prompts)
             candidates = self._loader.take(n_candidates)
         ranked_rows = self._rank(candidates, n_groups)
         ranked_sources = self._beliefs.source[ROW, ranked_rows]
@@ -252,11 +254,12 @@ class Allocator:
 
         - `rollouts`, `unscored_rollouts`, `tokens`: the totals observed so far.
         - `tried_prompts`: the fraction of the data set's questions from whose rewards the allocator has learned.
-        - `shuffling`: 1 while prompts are chosen at random, because the rewards do not tell them apart; otherwise 0.
+        - `shuffling`: 1 while prompts are chosen at random, by the rule `shuffle` or because the rewards do not tell
+          them apart; otherwise 0.
         - `mean_reward`, `mixed_groups`: of the last batch. Mixed groups have unequal rewards, so they give a gradient.
         """
         tried_prompts = np.count_nonzero(self._beliefs.n_visits) / self._n_questions
-        return {**self._stats, "tried_prompts": tried_prompts, "shuffling": float(self._is_shuffling)}
+        return {**self._stats, "tried_prompts": tried_prompts, "shuffling": float(self._chooses_at_random)}
 
     # Saving and loading
 
@@ -361,6 +364,10 @@ class Allocator:
 
     # Helpers
 
+    @property
+    def _chooses_at_random(self) -> bool:
+        return self.rule == SHUFFLE or self._is_shuffling
+
     def _rank(self, candidates: LongArray, n_groups: int) -> LongArray:
         """Return the candidates from best to worst. Further rows of a question come last."""
         priorities = self._priorities(self._first_row[candidates], n_groups)
@@ -372,7 +379,7 @@ class Allocator:
         return ranked_rows[np.argsort(is_repeat, kind="stable")]
 
     def _priorities(self, candidates: LongArray, n_groups: int) -> Array:
-        if self._is_shuffling:
+        if self._chooses_at_random:
             return np.random.default_rng([self._loader.seed, int(self._stats["rollouts"])]).random(len(candidates))
 
         features = np.zeros((len(candidates), len(SLOT_FEATURES)), np.float32)
