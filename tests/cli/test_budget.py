@@ -2,6 +2,7 @@
 
 import csv
 import json
+import re
 
 import numpy as np
 import pytest
@@ -107,10 +108,24 @@ def test_an_evaluation_on_a_generated_log_compares_the_papers_with_groups_of_8(c
     assert (status, err) == (0, "")
     assert "effective" in out
     assert "these instances reuse" in out
+    assert "overrates" not in out  # none of these methods selects prompts
 
     rows = read_results(tmp_path / "results").rows
     assert np.mean([row.metrics["relative_value"] for row in rows if row.method == "equal_8"]) == pytest.approx(1)
     assert all((row.metrics["largest_group"] > 8) == (row.method != "equal_8") for row in rows)
+
+
+@pytest.mark.slow
+def test_an_evaluation_compares_the_log_with_its_simulation(cli, tmp_path):
+    lines = [f"q{prompt},{8 * epoch if prompt % 4 else 4},8" for epoch in range(2) for prompt in range(80)]
+    (tmp_path / "log.csv").write_text("\n".join(["prompt_id,correct,rollouts", *lines]))
+    status, out, _ = cli("evaluate", "budget", "--instances", "log.csv", "--against", "naive,rule", "--limit", 2)
+    text = " ".join(out.split())
+
+    assert status == 0
+    assert "log.csv has the rollouts of 2 passes" in text
+    assert re.search("mixed in 25% of its groups, and in 2[4-6]% in the simulation", text)
+    assert text.count("overrates the methods that select prompts") == 1
 
 
 def test_the_sources_of_data_are_listed(cli):
@@ -124,7 +139,7 @@ def test_the_sources_of_data_are_listed(cli):
     [
         (("--total", 2), "expected 3 to 24 rollouts for 8 prompts in groups of 3, got 2"),
         (("--total", 2000), "got 2000"),
-        (("--rule", "best"), "value_per_token, knapsack_rl"),
+        (("--rule", "shuffle"), "value_per_token, knapsack_rl"),
         (("--group", 1), "--group: expected 2 to 128"),
         (("--min-share", 2), "--min-share: expected 0 to 1"),
         (("--out", "history.csv"), "a folder"),

@@ -18,7 +18,7 @@ from allocenv.core.problem.transition import EpisodeState
 from allocenv.problems.budget import model, observation, render
 from allocenv.problems.budget.instances.generator import generate_pool
 from allocenv.problems.budget.instances.pool import Instance, Pool, draw_instance
-from allocenv.problems.budget.instances.recorded import PUBLISHED_FILES, SYNTHETIC, load_pools
+from allocenv.problems.budget.instances.recorded import PUBLISHED_FILES, SYNTHETIC, SimulatedLog, load_log, load_pools
 from allocenv.problems.budget.instances.sets import INSTANCE_SETS, half_of
 from allocenv.problems.budget.model import Params, State
 from allocenv.problems.budget.reward import DEFAULT_REPEAT_DISCOUNT, DEFAULT_SATURATION, GRPO_GROUP, MIN_GROUP
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 MAX_GROUP = 128  # the largest that any of the published heuristics uses
+DEFAULT_PASSES = (0.25, 4.0)
 MAX_PASSES = 1000
 PARAMETER_RANGES = {
     "prompts": (1, 100_000),
@@ -69,7 +70,8 @@ class Budget(Problem[State, Instance]):
             prompts, and the instance set `test` the other half.
         prompts: the size of the pool, P; smaller if the source has fewer prompts.
         passes: the budget, as the number of passes over the pool that it would buy with groups of 8. Given a range,
-            each episode draws its own budget log-uniformly.
+            each episode draws its own budget log-uniformly. By default, it is as many as the log had, and
+            without a log 0.25 to 4.
         offered: the number of prompts on offer in an update, which also has the tokens of this many mean rollouts.
         max_group: the largest group.
         saturation: how little a larger group adds once it has both outcomes. Lower it for a learner that gains more
@@ -91,7 +93,7 @@ class Budget(Problem[State, Instance]):
 
     source: UserSource[Instance] = SYNTHETIC
     prompts: int = 256
-    passes: float | tuple[float, float] = (0.25, 4.0)
+    passes: float | tuple[float, float] | None = None
     offered: int = 64
     max_group: int = 8
     saturation: float = DEFAULT_SATURATION
@@ -104,7 +106,7 @@ class Budget(Problem[State, Instance]):
             if not minimum <= value <= maximum:
                 raise UserError(f"Expected {name} from {minimum} to {maximum}, got {value}.")
 
-        lowest, highest = self.passes_range
+        lowest, highest = DEFAULT_PASSES if self.passes is None else self.passes_range  # without reading a log
         if not 0 < lowest <= highest <= MAX_PASSES:
             raise UserError(f"Expected passes above 0 and up to {MAX_PASSES}, or a range of such; got {self.passes}.")
         if self.columns is not None and self.source in self.built_in_sources:
@@ -117,6 +119,9 @@ class Budget(Problem[State, Instance]):
     @property
     def passes_range(self) -> tuple[float, float]:
         """The lowest and the highest budget, in passes."""
+        if self.passes is None:
+            logged = [min(log.passes, MAX_PASSES) for log in self.source_logs.values()]
+            return (min(logged), max(logged)) if logged else DEFAULT_PASSES
         if isinstance(self.passes, int | float):
             return self.passes, self.passes
         lowest, highest = self.passes
@@ -212,6 +217,12 @@ class Budget(Problem[State, Instance]):
         if len(names) == 1:
             return load_pools(names[0], self.columns)
         return {f"{name}-{key}": pool for name in names for key, pool in load_pools(name, self.columns).items()}
+
+    @cached_property
+    def source_logs(self) -> dict[str, SimulatedLog]:
+        """The rollout logs that `source` names, by path."""
+        names = source_names(self.source) if self.instance_supply is None else ()
+        return {name: load_log(name, self.columns) for name in names if name not in self.built_in_sources}
 
     @cached_property
     def training_pools(self) -> list[Pool]:

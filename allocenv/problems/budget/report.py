@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 
 import numpy as np
 
@@ -10,10 +11,12 @@ from allocenv.core.reporting.report import Baselines, OwnTable, Report
 from allocenv.core.reporting.rows import Column, Row
 from allocenv.core.solving.rollout import rollout
 from allocenv.problems.budget.instances.pool import Instance
+from allocenv.problems.budget.instances.recorded import SimulatedLog
 from allocenv.problems.budget.problem import Budget
 from allocenv.problems.budget.reward import GRPO_GROUP
 from allocenv.problems.budget.solvers.planned import PlannedPolicy, equal_groups
-from allocenv.problems.budget.solvers.registry import RULE_NAME
+from allocenv.problems.budget.solvers.registry import EQUAL_GROUP_SIZES, RULE_NAME, UNEQUAL_GROUP_RULES
+from allocenv.utils.errors import one_line
 
 BASELINES = Baselines(naive="equal_8", rule=RULE_NAME, search="oracle_rates", pretrained="two_stage")
 
@@ -31,6 +34,12 @@ CAPTION = (
     "the Knapsack RL paper, is the percentage of rollouts whose group has both correct and incorrect answers."
 )
 
+NON_SELECTING_METHODS = {*EQUAL_GROUP_SIZES, *UNEQUAL_GROUP_RULES, "random"}
+SELECTION_CAUTION = (
+    "Caution: a simulated log overrates the methods that select prompts. In real training of a small language model, "
+    "equal groups of 3 were at least as good, so try those first."
+)
+
 
 def table(problem: Budget, instances: Mapping[str, Instance], rows: Sequence[Row]) -> OwnTable:
     """Return the table, with each method's value as a multiple of the mean value of equal groups of 8."""
@@ -42,11 +51,25 @@ def table(problem: Budget, instances: Mapping[str, Instance], rows: Sequence[Row
     usual_objective = float(np.mean(usual_costs)) or np.nan
 
     rows = [replace(row, metrics={**row.metrics, "relative_value": row.objective / usual_objective}) for row in rows]
-    return OwnTable(rows, COLUMNS, CAPTION, notes=())
+    is_overrated = problem.source_logs and any(row.method not in NON_SELECTING_METHODS for row in rows)
+    return OwnTable(rows, COLUMNS, CAPTION, notes=[SELECTION_CAUTION] if is_overrated else [])
 
 
 def notes(problem: Budget, instances: Sequence[Instance]) -> list[str]:
-    """Return a caution if the pools have prompts in common."""
+    """Return how each log compares with its simulation, and a caution if the pools have prompts in common."""
+    return [*(_log_note(path, log) for path, log in problem.source_logs.items()), *_reuse_cautions(instances)]
+
+
+def _log_note(path: str, log: SimulatedLog) -> str:
+    passes = f"{log.passes:.3g} {'pass' if log.passes == 1 else 'passes'}"
+    shares = f"{log.logged_mixed:.0%} of its groups, and in {log.simulated_mixed:.0%} in the simulation"
+    return (
+        f"{one_line(Path(path).name)} has the rollouts of {passes} with groups of 8. "
+        f"Correct and incorrect answers are mixed in {shares}."
+    )
+
+
+def _reuse_cautions(instances: Sequence[Instance]) -> list[str]:
     keys = np.concatenate([instance.pool.keys for instance in instances])
     n_distinct = len(np.unique(keys))
     if n_distinct == len(keys):

@@ -5,7 +5,7 @@ import json
 import numpy as np
 import pytest
 
-from allocenv.problems.budget.instances.recorded import PUBLISHED_FILES, load_pools
+from allocenv.problems.budget.instances.recorded import PUBLISHED_FILES, load_log, load_pools
 from allocenv.problems.budget.problem import Budget
 from allocenv.problems.budget.readers.history import read_history
 from allocenv.problems.budget.readers.published import read_grpo_run, read_samples
@@ -30,14 +30,13 @@ def log(tmp_path):
     return path
 
 
-def test_a_log_gives_smoothed_rates_lengths_and_sources(log):
+def test_a_log_gives_rates_lengths_and_sources(log):
     pool = load_pools(log)["log"]
     never, always, learned, seen_once = pool.rates[:4]
 
     assert 0 <= never.min() <= never.max() < 0.01
     assert 0.99 < always.min() <= always.max() <= 1
-    assert (np.diff(learned) > 0).all()
-    assert learned[[0, -1]] == pytest.approx([0, 1], abs=0.15)  # smoothing, and a draw with a spread of 0.035
+    assert learned == pytest.approx(np.repeat([0, 1], len(learned) // 2), abs=0.02)
     assert np.ptp(seen_once) == 0
     assert 0.1 < seen_once[0] < 0.9  # a draw, given 4 of 8
     assert pool.lengths[:4].mean(axis=(1, 2)).tolist() == [1000, 10, 100, 20]
@@ -60,6 +59,53 @@ def test_a_log_is_simulated_with_as_many_mixed_groups_as_its_prompts_have(n_roll
     pool = load_pools(tmp_path / "log.csv")["log"]
 
     assert share_of_mixed_groups(pool.rates) == pytest.approx(share_of_mixed_groups(rates), abs=0.04)
+
+
+def write_epochs(path, correct_by_epoch, n_rollouts):
+    lines = [f"{epoch},q{prompt},{k},{n_rollouts}" for (epoch, prompt), k in np.ndenumerate(correct_by_epoch)]
+    path.write_text("\n".join(["step,prompt_id,correct,rollouts", *lines]))
+    return str(path)
+
+
+#: The success rates of each epoch, given a number from 0 to 1 for each prompt.
+COURSES = {
+    "becomes sure": lambda x: [x, x > 0.3],
+    "jumps in one prompt of five": lambda x: [np.where(x < 0.2, end, 0.5) for end in (0, 1)],
+    "learns one prompt after another": lambda x: [1 / (1 + np.exp(20 * (x - time))) for time in np.linspace(0, 1, 24)],
+    "stays as it is": lambda x: 4 * [x**3],
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("n_rollouts", [3, 8])
+@pytest.mark.parametrize("course", COURSES)
+def test_the_log_of_a_model_that_learns_is_simulated_with_its_own_share_of_mixed_groups(course, n_rollouts, tmp_path):
+    rng = np.random.default_rng(0)
+    correct = rng.binomial(n_rollouts, COURSES[course](rng.random(600)))
+
+    log = load_log(write_epochs(tmp_path / "log.csv", correct, n_rollouts))
+    simulated = np.mean(1 - log.pool.rates**n_rollouts - (1 - log.pool.rates) ** n_rollouts)
+
+    assert log.logged_mixed == pytest.approx(np.mean(correct % n_rollouts > 0))
+    assert simulated == pytest.approx(log.logged_mixed, abs=0.04)
+    assert simulated == pytest.approx(log.simulated_mixed, abs=0.01)
+
+
+def test_the_visits_of_steady_prompts_are_averaged(tmp_path):
+    rng = np.random.default_rng(0)
+    rates = rng.random(200)
+    pool = load_log(write_epochs(tmp_path / "log.csv", rng.binomial(4, 12 * [rates]), 4)).pool
+
+    assert np.abs(pool.rates - rates[:, None]).mean() < 0.1  # from single visits, it would be 0.2
+
+
+def test_the_budget_is_that_of_the_log_unless_it_is_given(tmp_path):
+    path = write_epochs(tmp_path / "log.csv", np.ones((5, 40), int), n_rollouts=4)
+
+    for passes, expected in ((None, 2.5), (1.0, 1.0)):
+        problem = Budget(source=path, passes=passes)
+        assert {instance.passes for _, instance in problem.instance_set("test")} == {expected}
+        assert problem.sample_instance(np.random.default_rng(0)).passes == expected
 
 
 @pytest.mark.data

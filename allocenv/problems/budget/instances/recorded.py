@@ -4,13 +4,14 @@ import os
 from collections.abc import Iterable, Sequence
 from functools import cache, lru_cache
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.problems.budget.instances.log_rates import draw_rates, fit_priors
+from allocenv.problems.budget.instances.log_rates import Visits, draw_rates, mixed_shares, smoothed_counts
 from allocenv.problems.budget.instances.pool import CORRECT, N_LENGTHS, N_STAGES, WRONG, Pool, as_lengths
+from allocenv.problems.budget.reward import GRPO_GROUP
 from allocenv.utils.display.log import warn_once
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import InputError
@@ -28,15 +29,20 @@ SYNTHETIC = "synthetic"
 PUBLISHED_FILES = {"boinf": "test_time/samples.csv.xz", "grpo": "reasoning/grpo_trajectories.csv.xz"}
 MIN_QUESTIONS_OF_A_MODEL = 100  # four models of `boinf` answered only the 30 questions of AIME
 
-# In the real run, binomial noise explains 0.0258 of the mean squared difference of 0.0259 between consecutive visits.
-# Rates drift so slowly that it is right to average over 10 to 20 visits; this kernel averages 17.
-KERNEL_STD_VISITS = 5.0
-
 # The Beta distribution of the real run's rates. As a prior, it keeps prompts that were never solved above 0.
 PRIOR_ALPHA = 0.31
 PRIOR_BETA = 0.45
 
 KEY_DIGITS = 15  # hexadecimal digits that fit into a signed 64-bit integer
+
+
+class SimulatedLog(NamedTuple):
+    """The pool that is made from a user's log, and how it compares with that log."""
+
+    pool: Pool
+    passes: float  # the log's rollouts, as passes over its prompts with groups of 8
+    logged_mixed: float  # the share of its groups that have both outcomes
+    simulated_mixed: float  # the expected share, if the same groups were sampled from the pool
 
 
 def load_pools(source: str | os.PathLike[str], columns: str | None = None) -> dict[str, Pool]:
@@ -49,15 +55,19 @@ def load_pools(source: str | os.PathLike[str], columns: str | None = None) -> di
     name = os.fspath(source)
     if name in PUBLISHED_FILES:
         return _published_pools(name, data_file(PUBLISHED_FILES[name]))
+    return {"log": load_log(name, columns).pool}
 
+
+def load_log(name: str, columns: str | None = None) -> SimulatedLog:
+    """Return the simulation of a rollout log. Raises InputError if the log is missing or invalid."""
     if not Path(name).exists():
         names = (SYNTHETIC, *PUBLISHED_FILES)
         raise InputError(name, "source", name, f"{', '.join(names)} or a rollout log{did_you_mean(name, names)}")
-    return {"log": _pool_of_log(FileVersion.of(Path(name)), columns)}
+    return _simulate_log(FileVersion.of(Path(name)), columns)
 
 
 @lru_cache(maxsize=4)  # a training builds its problem many times
-def _pool_of_log(version: FileVersion, columns: str | None) -> Pool:
+def _simulate_log(version: FileVersion, columns: str | None) -> SimulatedLog:
     from allocenv.problems.budget.readers.history import read_history
 
     history = read_history(version.path, columns)
@@ -68,20 +78,17 @@ def _pool_of_log(version: FileVersion, columns: str | None) -> Pool:
         reason = "which cannot show how often a group has both correct and wrong rollouts"
         advice = "Log every rollout of a group, under the same prompt id"
         raise InputError.saying(str(version.path), f"most prompts have a single rollout, {reason}. {advice}")
-    return pool_from_history(history)
 
-
-def pool_from_history(history: "RolloutHistory") -> Pool:
-    """Return the pool whose rates follow a log's, as `log_rates.py` explains. The stages span the whole log."""
     source = _source_numbers(history.sources)
-    correct, rollouts = (np.bincount(history.prompt, counts) for counts in (history.correct, history.rollouts))
-    rates = draw_rates(*_counts_by_stage(history), fit_priors(correct, rollouts, source), history.ids)
-    return Pool(rates, _lengths(history), source, _keys(history.ids))
+    prompts = _outcomes_by_prompt(history)
+    pool = Pool(draw_rates(prompts, source, history.ids), _lengths(history), source, _keys(history.ids))
+    passes = float(history.rollouts.sum()) / (GRPO_GROUP * pool.n_prompts)
+    return SimulatedLog(pool, passes, *mixed_shares(prompts, pool.rates))
 
 
 def _pool_of_published_run(history: "RolloutHistory") -> Pool:
     """Return the pool of the set `grpo`. Its prompts have so many visits that the posterior mean will do."""
-    correct, rollouts = _counts_by_stage(history)
+    correct, rollouts = np.stack([smoothed_counts(visits) for visits in _outcomes_by_prompt(history)], axis=1)
     rates = (correct + PRIOR_ALPHA) / (rollouts + PRIOR_ALPHA + PRIOR_BETA)
     return Pool(rates, _lengths(history), _source_numbers(history.sources), _keys(history.ids))
 
@@ -128,15 +135,10 @@ def _visits_by_prompt(history: "RolloutHistory") -> Iterable[tuple[int, LongArra
     return _group(history.prompt[sampled_visits], sampled_visits)
 
 
-def _counts_by_stage(history: "RolloutHistory") -> tuple[Array, Array]:
-    """Return each prompt's correct and total rollouts in each stage, both [P, K], smoothed over its visits."""
-    correct, rollouts = np.zeros((2, len(history.ids), N_STAGES))
-    for prompt, visits in _visits_by_prompt(history):
-        stage_positions = np.linspace(0, len(visits) - 1, N_STAGES)
-        weights = np.exp(-0.5 * ((stage_positions[:, None] - np.arange(len(visits))) / KERNEL_STD_VISITS) ** 2)
-        correct[prompt] = weights @ history.correct[visits]
-        rollouts[prompt] = weights @ history.rollouts[visits]
-    return correct, rollouts
+def _outcomes_by_prompt(history: "RolloutHistory") -> list[Visits]:
+    visits = dict(_visits_by_prompt(history))
+    rows_of_prompts = (visits.get(prompt, []) for prompt in range(len(history.ids)))
+    return [Visits(history.correct[rows], history.rollouts[rows]) for rows in rows_of_prompts]
 
 
 def _lengths(history: "RolloutHistory") -> IntArray:

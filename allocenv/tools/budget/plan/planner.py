@@ -17,9 +17,11 @@ from allocenv.problems.budget.reward import (
     freshness,
 )
 from allocenv.problems.budget.solvers.knapsack_rl import MAX_ROLLOUTS
-from allocenv.tools.budget.allocator.allocator import DEFAULT_GROUP_SIZE, KNAPSACK_RL, RULES, Allocator
+from allocenv.tools.budget.allocator.allocator import DEFAULT_GROUP_SIZE, KNAPSACK_RL, VALUE_PER_TOKEN, Allocator
 from allocenv.utils.errors import UserError
 from allocenv.utils.options import validate_range
+
+RULES = (VALUE_PER_TOKEN, KNAPSACK_RL)  # shuffling needs no plan
 
 # A prompt is labelled hopeless or solved if its rate is beyond the threshold with at least VERDICT_CONFIDENCE.
 HOPELESS_THRESHOLD = 0.05
