@@ -20,7 +20,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike
 
-from allocenv.core import Array, FloatArray, LongArray
+from allocenv.core import Array, BoolArray, FloatArray, LongArray
 from allocenv.core.arrays import load_arrays
 from allocenv.jit import kernel
 from allocenv.problems.budget.beliefs import Beliefs, allocate_beliefs, estimate, record_group, reset_beliefs
@@ -35,6 +35,7 @@ from allocenv.tools.budget.allocator.agent_ranking import agent_priorities, load
 from allocenv.tools.budget.allocator.diagnosis import Diagnosis, OutcomeCounts
 from allocenv.tools.budget.allocator.selection import ShuffledRows, SourceQuotas
 from allocenv.tools.budget.allocator.serialization import SavedState
+from allocenv.tools.budget.allocator.shuffling_estimate import ShufflingEstimate, mixed_chances
 from allocenv.utils.errors import UserError
 
 VALUE_PER_TOKEN = "value_per_token"
@@ -46,7 +47,7 @@ DEFAULT_GROUP_SIZE = 3  # the most value per rollout, for nearly any success rat
 DEFAULT_MIN_SHARE = 0.5
 
 ROW = 0  # the allocator's beliefs have a single row
-STATE_FORMAT = "6"
+STATE_FORMAT = "7"
 MALFORMED_STATE_ERRORS = (KeyError, TypeError, AttributeError, IndexError, json.JSONDecodeError)
 
 
@@ -118,6 +119,7 @@ class Allocator:
         self._is_shuffling = False  # while the rewards do not tell informative prompts from others
 
         self._diagnosis = Diagnosis()
+        self._shuffling_estimate = ShufflingEstimate()
         self._stats = {"rollouts": 0.0, "unscored_rollouts": 0.0, "tokens": 0.0}
 
     # The training loop
@@ -145,6 +147,7 @@ class Allocator:
 
         if self.rule == KNAPSACK_RL:
             rows = self._loader.take(n_groups) if candidates is None else candidates[:n_groups]
+            self._note_candidates(rows)
             recent_rewards = self._beliefs.recent_rewards[ROW, self._first_row[rows]]
             sizes = self.group_size if self._is_shuffling else knapsack_rl(recent_rewards, self.group_size)
             return np.repeat(rows, sizes)
@@ -152,6 +155,7 @@ class Allocator:
         if candidates is None:
             n_candidates = n_groups if self._chooses_at_random else min(n_groups * self.group_size, self.n_prompts)
             candidates = self._loader.take(n_candidates)
+        self._note_candidates(candidates)
         ranked_rows = self._rank(candidates, n_groups)
         ranked_sources = self._beliefs.source[ROW, ranked_rows]
 
@@ -200,7 +204,8 @@ class Allocator:
 
         is_noisy = self._reward_scale.is_noisy()
         has_only_singles = bool((sizes == 1).all())
-        earlier = OutcomeCounts(self._beliefs.correct[ROW, prompts], self._beliefs.wrong[ROW, prompts])
+        earlier = self._outcomes(prompts)
+        is_mixed = (n_correct > 0) & (n_correct < n_rollouts)
         self._is_shuffling = is_noisy or has_only_singles
         if self._is_shuffling:
             # The outcomes would mislead once the rewards become clear, but `max_tokens` needs a length.
@@ -208,8 +213,9 @@ class Allocator:
         else:
             self._solved[prompts] = solved
             self._record(prompts, n_correct, n_rollouts, np.bincount(group_of, weights=tokens) * (n_rollouts / sizes))
+            self._shuffling_estimate.add_groups(earlier, mixed_chances(alpha, beta, n_rollouts), is_mixed)
 
-        self._update_stats(rewards, tokens, groups)
+        self._update_stats(rewards, tokens, is_mixed)
         self._diagnosis.check(OutcomeCounts(n_correct, n_rollouts - n_correct), earlier, is_noisy, has_only_singles)
 
     def observe_groups(
@@ -256,7 +262,9 @@ class Allocator:
         - `tried_prompts`: the fraction of the data set's questions from whose rewards the allocator has learned.
         - `shuffling`: 1 while prompts are chosen at random, by the rule `shuffle` or because the rewards do not tell
           them apart; otherwise 0.
-        - `mean_reward`, `mixed_groups`: of the last batch. Mixed groups have unequal rewards, so they give a gradient.
+        - `mean_reward`, `mixed_groups`: of the last batch. Mixed groups have both right and wrong answers.
+        - `mixed_groups_if_shuffled`: an estimate of `mixed_groups` if the prompts had been taken in turn, in groups of
+          `group_size`. Average both over some batches. The allocator gains nothing unless it finds clearly more.
         """
         tried_prompts = np.count_nonzero(self._beliefs.n_visits) / self._n_questions
         return {**self._stats, "tried_prompts": tried_prompts, "shuffling": float(self._chooses_at_random)}
@@ -315,6 +323,7 @@ class Allocator:
             "stats": json.dumps(self._stats),
             "owed": self._quotas.owed.copy(),
             "solved": self._solved.copy(),
+            "shuffling_estimate": self._shuffling_estimate.sums.copy(),
             "recent_groups": self._reward_scale.recent.copy(),
             "new_groups": json.dumps([self._reward_scale.n_new, self._reward_scale.n_new_equal]),
             **self._digests,
@@ -350,6 +359,7 @@ class Allocator:
         owed = validation.amounts("owed", state["owed"], len(self._quotas.owed))
         solved = validation.amounts("solved", state["solved"], self.n_prompts)
         recent_groups = np.array(state["recent_groups"], np.float64).reshape(len(Groups._fields), -1)
+        sums = np.array(state["shuffling_estimate"], np.float64).reshape(self._shuffling_estimate.sums.shape)
         n_new, n_new_equal = json.loads(str(state["new_groups"]))
         seed, epoch, position, is_shuffling = json.loads(str(state["progress"]))
         stats = dict(json.loads(str(state["stats"])))
@@ -360,6 +370,7 @@ class Allocator:
         self._solved = solved
         self._reward_scale = RewardScale(recent_groups, n_new, n_new_equal)
         self._is_shuffling = is_shuffling
+        self._shuffling_estimate = ShufflingEstimate(sums)
         self._stats = stats
 
     # Helpers
@@ -367,6 +378,14 @@ class Allocator:
     @property
     def _chooses_at_random(self) -> bool:
         return self.rule == SHUFFLE or self._is_shuffling
+
+    def _outcomes(self, prompts: LongArray) -> OutcomeCounts:
+        return OutcomeCounts(self._beliefs.correct[ROW, prompts], self._beliefs.wrong[ROW, prompts])
+
+    def _note_candidates(self, rows: LongArray) -> None:
+        alpha, beta, _ = self.estimates(rows)
+        earlier = self._outcomes(self._first_row[rows])
+        self._shuffling_estimate.add_candidates(earlier, mixed_chances(alpha, beta, self.group_size))
 
     def _rank(self, candidates: LongArray, n_groups: int) -> LongArray:
         """Return the candidates from best to worst. Further rows of a question come last."""
@@ -401,13 +420,16 @@ class Allocator:
         # An empty completion still costs something.
         _record_groups(self._beliefs, ROW, prompts, n_correct, n_rollouts, np.maximum(tokens, n_rollouts))
 
-    def _update_stats(self, rewards: Array, tokens: Array, groups: Groups) -> None:
+    def _update_stats(self, rewards: Array, tokens: Array, is_mixed: BoolArray) -> None:
         is_scored = ~np.isnan(rewards)
         self._stats["rollouts"] += len(rewards)
         self._stats["unscored_rollouts"] += int(np.count_nonzero(~is_scored))
         self._stats["tokens"] += float(tokens.sum())
 
-        self._stats["mixed_groups"] = float((groups.gap > 0).mean())
+        mixed_share = float(is_mixed.mean())
+        has_chosen = self._shuffling_estimate.has_candidates and not self._chooses_at_random
+        self._stats["mixed_groups"] = mixed_share
+        self._stats["mixed_groups_if_shuffled"] = self._shuffling_estimate.mixed_share() if has_chosen else mixed_share
         if is_scored.any():
             self._stats["mean_reward"] = float(rewards[is_scored].mean())
 

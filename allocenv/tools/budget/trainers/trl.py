@@ -165,7 +165,7 @@ class ChosenPrompts(_Trainer):  # type: ignore[misc]
         self.allocator.observe(self._batch_rows, success, lengths)
 
         stats = self.allocator.stats()
-        for name in ("tried_prompts", "shuffling"):
+        for name in ("tried_prompts", "shuffling", "mixed_groups", "mixed_groups_if_shuffled"):
             self._metrics["train"][f"allocator/{name}"].append(stats[name])
         return rewards
 

@@ -5,8 +5,10 @@ import json
 import numpy as np
 import pytest
 import torch
+from scipy.stats import betabinom
 
 from allocenv import Allocator
+from allocenv.tools.budget.allocator.shuffling_estimate import mixed_chances
 
 NAN = float("nan")
 AGENT = "budget_two_stage"
@@ -100,6 +102,72 @@ def test_knapsack_rl_takes_every_prompt_and_gives_the_large_groups_to_those_with
     assert (np.bincount(batches[:3].ravel()) == 8).all()
     assert sizes.min() >= 2
     assert sizes[rates == 0.12].mean() > 3 * sizes[rates == 1].mean()
+
+
+def test_shuffling_takes_every_prompt_once_in_each_epoch_whatever_it_has_learned():
+    allocator = Allocator(600, KINDS, rule="shuffle", group_size=8)
+    epochs = train(allocator, RATES, 90).reshape(3, -1)
+
+    assert all((np.bincount(rows) == 8).all() for rows in epochs)
+    assert epochs[0].tolist() != epochs[1].tolist()
+    assert allocator.stats()["mixed_groups_if_shuffled"] == allocator.stats()["mixed_groups"]
+    assert RATES[allocator.choose(200, candidates=np.argsort(RATES))].mean() == pytest.approx(0.5, abs=0.08)
+
+
+# Comparing with shuffling
+
+
+def steady_rates(step, rng):
+    """Return rates that are spread like those of a real run."""
+    return np.random.default_rng(1).beta(0.31, 0.45, 600)
+
+
+def settling_rates(step, rng):
+    """Return the rates of a model that grows sure of its answers, and whose earlier outcomes soon say nothing."""
+    return 1 / (1 + np.exp(rng.uniform(-1, 1, 600) * (4 + step / 6)))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [{}, {"group_size": 8}, {"group_size": 8, "rule": "knapsack_rl"}])
+@pytest.mark.parametrize("rates_at", [steady_rates, settling_rates])
+@pytest.mark.parametrize("penalty", [0, 0.05])
+def test_it_estimates_the_mixed_groups_that_shuffling_would_find(options, rates_at, penalty):
+    rng = np.random.default_rng(0)
+    allocator = Allocator(600, **options)
+    shares = []
+    for step in range(160):
+        rates = rates_at(step, rng)
+        rows = allocator.choose(24)
+        is_correct = rng.random(len(rows)) < rates[rows]
+        allocator.observe(rows, is_correct - penalty * rng.random(len(rows)))
+
+        stats = allocator.stats()
+        of_shuffling = np.mean(1 - rates**allocator.group_size - (1 - rates) ** allocator.group_size)
+        shares.append((stats["mixed_groups_if_shuffled"], of_shuffling))
+        assert stats["mixed_groups"] == np.mean([np.ptp(1 * is_correct[rows == row]) for row in set(rows)])
+
+    estimated, true = np.mean(shares[80:], axis=0)
+    assert estimated == pytest.approx(true, abs=0.05)
+
+
+def test_prompts_that_are_never_tried_again_make_the_estimate_understate_the_gain():
+    allocator = Allocator(600, group_size=8)
+    train(allocator, RATES, 100, n_groups=24)
+
+    stats = allocator.stats()
+    assert 1 / 3 < stats["mixed_groups_if_shuffled"] < stats["mixed_groups"] / 2
+
+
+def test_without_a_choice_of_its_own_it_claims_no_gain():
+    allocator = Allocator(4)
+    allocator.observe([0, 0, 1, 1], [1, 0, 1, 1])
+    assert allocator.stats()["mixed_groups_if_shuffled"] == allocator.stats()["mixed_groups"] == 0.5
+
+
+def test_the_chance_of_a_mixed_group_is_that_of_the_beta_binomial_distribution():
+    alpha, beta, sizes = np.array([0.1, 3.0, 2.0]), np.array([0.4, 1.0, 2.0]), np.array([8, 3, 1])
+    expected = 1 - betabinom.pmf(0, sizes, alpha, beta) - betabinom.pmf(sizes, sizes, alpha, beta)
+    assert mixed_chances(alpha, beta, sizes) == pytest.approx(expected)
 
 
 # Long runs
@@ -332,7 +400,7 @@ def through_a_file(allocator, other, folder):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("transfer", [through_json, through_torch, through_a_file])
-@pytest.mark.parametrize("rule", ["value_per_token", "knapsack_rl"])
+@pytest.mark.parametrize("rule", ["value_per_token", "shuffle", "knapsack_rl"])
 def test_a_restored_allocator_continues_exactly(transfer, rule, tmp_path):
     options = {"lengths": 1 + np.arange(600), "reward_of": lambda is_correct: 0.3 + 0.4 * is_correct}
     allocator = Allocator(600, KINDS, rule=rule, seed=1)
@@ -380,7 +448,8 @@ def test_a_restored_allocator_goes_on_shuffling(tmp_path):
         (lambda allocator: Allocator(4, ["a"]), "one for each of 4 prompts"),
         (lambda allocator: Allocator(2, ids=["a", None]), "ids: one for every row, got None at index 1"),
         (lambda allocator: Allocator(4, group_size=1), "group_size: a whole number from 2 to 128"),
-        (lambda allocator: Allocator(4, rule="best"), "value_per_token, knapsack_rl"),
+        (lambda allocator: Allocator(4, rule="best"), "value_per_token, shuffle, knapsack_rl"),
+        (lambda allocator: Allocator(4, rule="shuffle", agent=AGENT), "either an agent or the rule shuffle"),
         (lambda allocator: Allocator(4, min_share=2), "min_share"),
         (lambda allocator: Allocator(4, agent="look_ahead"), "It is a heuristic for vm"),
     ],
