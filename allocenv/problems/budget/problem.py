@@ -1,6 +1,7 @@
 """The rollout budget environment as a `Problem`: its parameters, and the glue between the modules of this package."""
 
 import math
+import os
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
@@ -220,9 +221,10 @@ class Budget(Problem[State, Instance]):
 
     @cached_property
     def source_logs(self) -> dict[str, SimulatedLog]:
-        """The rollout logs that `source` names, by path."""
+        """The rollout logs that `source` names, by path. One may be gone, since an agent outlasts its data."""
         names = source_names(self.source) if self.instance_supply is None else ()
-        return {name: load_log(name, self.columns) for name in names if name not in self.built_in_sources}
+        paths = [name for name in names if name not in self.built_in_sources and os.path.exists(name)]
+        return {path: load_log(path, self.columns) for path in paths}
 
     @cached_property
     def training_pools(self) -> list[Pool]:

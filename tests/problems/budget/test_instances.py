@@ -107,6 +107,8 @@ def test_the_budget_is_that_of_the_log_unless_it_is_given(tmp_path):
         assert {instance.passes for _, instance in problem.instance_set("test")} == {expected}
         assert problem.sample_instance(np.random.default_rng(0)).passes == expected
 
+    assert Budget(source=tmp_path / "deleted.csv").max_steps == Budget().max_steps
+
 
 @pytest.mark.data
 @pytest.mark.parametrize("n_rollouts", [4, 8])

@@ -47,14 +47,14 @@ def draw_rates(prompts: Sequence[Visits], source: IntArray, ids: Sequence[str]) 
     priors = np.zeros_like(counts)
     is_changing = _are_changing(prompts, ids)
 
-    steady = np.flatnonzero(~is_changing)
-    if len(steady) > 0:
+    steady = np.flatnonzero(~is_changing).tolist()
+    if steady:
         counts[steady] = [smoothed_counts(prompts[prompt]) for prompt in steady]
         totals = np.array([np.sum(prompts[prompt], axis=1) for prompt in steady])
         priors[steady] = _fit_priors(totals, source[steady])[..., None]
 
-    changing = np.flatnonzero(is_changing)
-    if len(changing) > 0:
+    changing = np.flatnonzero(is_changing).tolist()
+    if changing:
         counts[changing] = [_single_counts(prompts[prompt]) for prompt in changing]
         for stage in range(N_STAGES):
             priors[changing, :, stage] = _fit_priors(counts[changing, :, stage], source[changing])

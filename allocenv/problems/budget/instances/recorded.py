@@ -137,7 +137,7 @@ def _visits_by_prompt(history: "RolloutHistory") -> Iterable[tuple[int, LongArra
 
 def _outcomes_by_prompt(history: "RolloutHistory") -> list[Visits]:
     visits = dict(_visits_by_prompt(history))
-    rows_of_prompts = (visits.get(prompt, []) for prompt in range(len(history.ids)))
+    rows_of_prompts = (visits.get(prompt, np.zeros(0, np.int64)) for prompt in range(len(history.ids)))
     return [Visits(history.correct[rows], history.rollouts[rows]) for rows in rows_of_prompts]
 
 
