@@ -63,8 +63,8 @@ kubernetes: setup  ## install a control plane, on which `make test-all` then car
 server: setup  ## install `transformers serve`, against which `make test-all` then runs `allocenv vote`; its model has 270 MB
 	$(INSTALL) -e '.[serve]'
 
-trl: setup  ## install TRL, in which `make test-all` then runs `Allocator`, with the model of `make server`
-	$(INSTALL) -e '.[trl]'
+trl: setup  ## install TRL, in which `make test-all` then runs `Allocator`, and what benchmarks/smollm needs; both use the model of `make server`
+	$(INSTALL) -e '.[trl,smollm]'
 
 sphinx: $(DOCS_MARK)  ## install what `make docs` needs
 
@@ -117,7 +117,7 @@ check: setup  ## ruff, mypy, import contracts
 	$(BIN)/lint-imports
 
 constraints:  ## pin what pyproject.toml asks for, on every supported Python; needs uv; keeps pins that still fit
-	uv pip compile --quiet --universal --python-version 3.10 --extra dev --extra docs --extra serve --extra trl --no-annotate \
+	uv pip compile --quiet --universal --python-version 3.10 --extra dev --extra docs --extra serve --extra trl --extra smollm --no-annotate \
 		--custom-compile-command 'make constraints' --output-file constraints.txt pyproject.toml
 
 bench: setup  ## speeds of environments and searches, by pytest-benchmark, on an idle machine

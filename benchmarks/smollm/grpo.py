@@ -35,7 +35,7 @@ def train(
 ) -> tuple[Outcome, list[Group]]:
     """Train from the pretrained model on half of the questions. Return the results on the others, and the log."""
     start_time = time.process_time()
-    pool, held_out = _split(questions, run.seed)
+    pool, held_out = split(questions, run.seed)
     sampler = make_sampler(
         run.method, questions.kinds[pool], run.seed, lambda rows: measure(policy, questions, pool[rows])[0]
     )
@@ -74,7 +74,7 @@ def train(
 def measure_untrained(policy: Policy, questions: Questions, seed: int) -> Outcome:
     """Return the pretrained model's results on the held-out questions of a seed."""
     policy.reset(torch.Generator().manual_seed(seed))
-    greedy, pass_at_8 = _accuracies(policy, questions, _split(questions, seed)[1])
+    greedy, pass_at_8 = _accuracies(policy, questions, split(questions, seed)[1])
     return Outcome([greedy], [pass_at_8], mixed_groups=0.0, value=0.0, cpu_seconds=0.0)
 
 
@@ -120,10 +120,6 @@ def measure(policy: Policy, questions: Questions, prompts: LongArray) -> tuple[A
     answers = questions.answers[prompts]
     success_rates = _of_answers(log_probabilities, answers).double().exp().numpy()
     return success_rates, (log_probabilities.argmax(dim=-1).numpy() == answers).all(axis=1)
-
-
-def _split(questions: Questions, seed: int) -> tuple[LongArray, LongArray]:
-    return split(questions, np.random.default_rng(seed).spawn(1)[0])  # independent of the samplers' numbers
 
 
 def _draw(log_probabilities: Tensor, generator: torch.Generator) -> LongArray:

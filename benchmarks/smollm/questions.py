@@ -42,8 +42,9 @@ def make_questions(n_per_kind: int = QUESTIONS_PER_KIND) -> Questions:
     return Questions(list(answers), np.array(list(answers.values())), np.repeat(np.arange(len(KINDS)), n_per_kind))
 
 
-def split(questions: Questions, rng: np.random.Generator) -> tuple[LongArray, LongArray]:
+def split(questions: Questions, seed: int) -> tuple[LongArray, LongArray]:
     """Return the indices of a random half of each kind to train on, and those of the other half."""
+    rng = np.random.default_rng(seed).spawn(1)[0]  # independent of the samplers, which have the same seed
     by_kind = np.arange(len(questions.prompts)).reshape(len(KINDS), -1)
     training, held_out = np.split(rng.permuted(by_kind, axis=1), 2, axis=1)
     return training.ravel(), held_out.ravel()

@@ -1,0 +1,125 @@
+"""Write the tables of SmolLM2 into docs/results/budget.md, from the stored runs.
+
+python -m benchmarks.smollm.report
+"""
+
+from collections.abc import Callable, Mapping
+
+import numpy as np
+
+from allocenv.core import Array
+from allocenv.core.reporting.statistics import margin_of_error
+from allocenv.evaluation.tables.text import markdown_grid
+from benchmarks.pages.marks import page_of, replace_table
+from benchmarks.smollm.runs import (
+    LOW_RATE,
+    MAIN_RATE,
+    METHODS_BY_RATE,
+    MODEL,
+    N_MEASUREMENTS,
+    N_STEPS,
+    ROLLOUTS_PER_STEP,
+    STORED_RUNS,
+    Outcome,
+    Run,
+    read_runs,
+    untrained,
+)
+
+REFERENCE = "equal_3"
+USUAL_METHOD = "equal_8"
+
+ACCURACIES: dict[str, Callable[[Outcome], float]] = {
+    "final greedy": lambda outcome: outcome.greedy[-1],
+    "mean greedy": lambda outcome: float(np.mean(outcome.greedy)),
+    "pass@8": lambda outcome: outcome.pass_at_8[-1],
+}
+
+
+class Comparison:
+    """The methods of one learning rate, on the seeds that all of them have finished."""
+
+    def __init__(self, outcomes: Mapping[Run, Outcome], rate: float) -> None:
+        self.outcomes = outcomes
+        self.rate = rate
+        self.methods = METHODS_BY_RATE[rate]
+        self.seeds = [
+            seed
+            for seed in sorted({run.seed for run in outcomes})
+            if all(Run(method, rate, seed) in outcomes for method in self.methods)
+        ]
+
+    def values(self, method: str, measure: Callable[[Outcome], float]) -> Array:
+        """Return a measure of the method's run with each seed."""
+        return np.array([measure(self.outcomes[Run(method, self.rate, seed)]) for seed in self.seeds])
+
+    def difference(self, method: str, reference: str, measure: Callable[[Outcome], float]) -> str:
+        """Return the paired difference in points, with its interval; nothing for the reference itself."""
+        points = 100 * (self.values(method, measure) - self.values(reference, measure))
+        return "" if method == reference else f"{points.mean():+.1f} ± {margin_of_error(points):.1f}"
+
+    def footer(self) -> str:
+        """Return the command, the seeds and the meaning of the intervals."""
+        commits = sorted({str(outcome.commit)[:8] for outcome in self.outcomes.values()})
+        return (
+            f"At commit {', '.join(commits)}: `python -m benchmarks.smollm.run out/smollm`; {MODEL} on generated "
+            f"arithmetic; {N_STEPS * ROLLOUTS_PER_STEP:,} rollouts for each run; learning rate {self.rate:g}; "
+            f"{len(self.seeds)} seeds from {self.seeds[0]} on. ± is the paired 95% confidence interval (Student's t)."
+        )
+
+
+def table(rate: float = MAIN_RATE) -> str:
+    """Return the Markdown table of the accuracies at a learning rate, with its footer."""
+    comparison = Comparison(read_runs(STORED_RUNS), rate)
+    headers = ["method", *(header for name in ACCURACIES for header in (name, f"to {REFERENCE}"))]
+
+    rows = []
+    for method in comparison.methods:
+        cells = [method]
+        for measure in ACCURACIES.values():
+            cells.append(f"{100 * comparison.values(method, measure).mean():.1f}")
+            cells.append(comparison.difference(method, REFERENCE, measure))
+        rows.append(cells)
+
+    starts = [comparison.outcomes[untrained(seed)] for seed in comparison.seeds]
+    greedy, pass_at_8 = 100 * np.mean([(start.greedy[-1], start.pass_at_8[-1]) for start in starts], axis=0)
+    legend = (
+        f"Accuracies are percentages of held-out questions. Mean greedy is the average of {N_MEASUREMENTS} evenly "
+        f"spaced measurements during training. Before training, greedy accuracy is {greedy:.1f} and pass@8 is "
+        f"{pass_at_8:.1f}."
+    )
+    return f"{markdown_grid(headers, rows)}\n\n{comparison.footer()} {legend}\n"
+
+
+def details_table() -> str:
+    """Return the Markdown table of what the methods gain over groups of 8, in accuracy and in its proxies."""
+    comparison = Comparison(read_runs(STORED_RUNS), MAIN_RATE)
+    usual_value = comparison.values(USUAL_METHOD, lambda outcome: outcome.value).mean()
+
+    headers = ["method", f"final greedy to {USUAL_METHOD}", f"value / {USUAL_METHOD}", "mixed groups %", "CPU s"]
+    rows = [
+        [
+            method,
+            comparison.difference(method, USUAL_METHOD, ACCURACIES["final greedy"]),
+            f"{comparison.values(method, lambda outcome: outcome.value).mean() / usual_value:.2f}",
+            f"{100 * comparison.values(method, lambda outcome: outcome.mixed_groups).mean():.1f}",
+            f"{comparison.values(method, lambda outcome: outcome.cpu_seconds).mean():.0f}",
+        ]
+        for method in comparison.methods
+    ]
+    return f"{markdown_grid(headers, rows)}\n"
+
+
+def tables() -> dict[str, str]:
+    """Return the tables by the names of their marks."""
+    return {"smollm": table(), "smollm-low-rate": table(LOW_RATE), "smollm-details": details_table()}
+
+
+def main() -> None:
+    for name, text in tables().items():
+        replace_table(page_of(name), name, text)
+        print(text)
+
+
+if __name__ == "__main__":
+    main()
