@@ -112,7 +112,7 @@ def test_the_python_on_a_page_of_results_runs(name):
 def test_the_allocators_training_loop_runs(tmp_path, monkeypatch):
     """The page's other blocks need TRL, with which a test marked `trl` trains, and verl, which needs a GPU."""
     monkeypatch.chdir(tmp_path)
-    loop, _, _ = python_blocks(DOCS / "tools" / "allocator.md")
+    loop, shuffling, _, _ = python_blocks(DOCS / "tools" / "allocator.md")
     dataset = np.array([(index % 2,) for index in range(500)], dtype=[("data_source", int)])
     trainer = {
         "generate": lambda prompts: ["an answer"] * len(prompts),
@@ -120,7 +120,7 @@ def test_the_allocators_training_loop_runs(tmp_path, monkeypatch):
         "update": lambda rows, rewards: None,
     }
 
-    exec(loop, {"dataset": dataset, "n_steps": 2, **trainer})
+    exec(loop + shuffling, {"dataset": dataset, "n_steps": 2, **trainer})
 
     assert Path("allocator.npz").is_file()
 
