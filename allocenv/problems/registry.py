@@ -70,7 +70,7 @@ REGISTRY = {
         spec_path="allocenv.problems.storage.spec:SPEC",
         env_name="HybridStorage-v6",
         summary="Choose which data lies on the small, fast device.",
-        forms={"migration": Form("StorageMigration-v4", {"mode": "migration"})},
+        forms={"migration": Form("StorageMigration-v5", {"mode": "migration"})},
     ),
     "task": BuiltInProblem(
         class_path="allocenv.problems.task.problem:TaskAllocation",

@@ -9,8 +9,9 @@ from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.heat import (
     choose_target,
 )
+from allocenv.problems.storage.simulator.heat_settings import PREFETCH_SETTINGS
 from allocenv.problems.storage.simulator.serving import STAY
-from allocenv.problems.storage.solvers.heat import PREFETCH_SETTINGS, _choose_by_rule
+from allocenv.problems.storage.solvers.heat import _choose_by_rule
 
 
 def heat_policy(batch: Batch[Storage]) -> IntArray:

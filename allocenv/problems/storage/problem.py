@@ -67,6 +67,7 @@ from allocenv.problems.storage.reward.reward import GAIN, REWARDS
 from allocenv.problems.storage.simulator.devices import find_devices, idle_latency_us, validate_order
 from allocenv.problems.storage.simulator.guard import allocate_guard
 from allocenv.problems.storage.simulator.heat import EvictionPrices
+from allocenv.problems.storage.simulator.heat_settings import heat_settings_of
 from allocenv.problems.storage.simulator.metrics import N_LEVELS, N_SEGMENTS, latency_curve, measured_metrics
 from allocenv.problems.storage.simulator.prefetch import N_CANDIDATES, CandidateExtents, with_room_to_prefetch
 from allocenv.problems.storage.simulator.state import empty_state, reset_state
@@ -101,7 +102,7 @@ class Storage(Problem[BatchState, Window]):
         pages move up. For a read, the last device leaves them where they are. The heuristic `heat` chooses the pages
         that make room. An illegal action serves nothing, takes a step and is penalised.
 
-        In mode `migration` (`allocenv/StorageMigration-v4`), the agent acts while the devices are idle. It chooses an
+        In mode `migration` (`allocenv/StorageMigration-v5`), the agent acts while the devices are idle. It chooses an
         extent that the last read suggests, and a faster device to promote it to. The last slot stops.
 
     Observation: the slot is the next request, with the earlier uses of its pages, and bins are the devices, fastest
@@ -130,6 +131,8 @@ class Storage(Problem[BatchState, Window]):
             is `closed` in mode `placement`. Mode `migration` needs `open`.
         wear_price: the cost of writing to the fastest device, in microseconds per KiB. The default is 0 in mode
             `placement`, and 2 otherwise.
+        burst_reserve: the fraction of the largest burst of writes so far for which `heat` keeps room free. It needs
+            the idle time of an open loop. The default is 0.32 in mode `placement`, and 1 otherwise.
         guard: whether replays stop an agent from being more than 2% slower than the slowest device alone; see
             `guard.py`. Training windows are never guarded, so that an agent sees what its mistakes cost.
         reward: `gain` is what a decision will gain on the later requests of the trace, so that each decision stands
@@ -170,6 +173,7 @@ class Storage(Problem[BatchState, Window]):
     accounting: str | None = None
     loop: str | None = None
     wear_price: float | None = None
+    burst_reserve: float | None = None
     guard: bool = True
     reward: str = GAIN
     episode: int = 6000
@@ -222,7 +226,12 @@ class Storage(Problem[BatchState, Window]):
             shares = parse_capacities(str(shares), "shares")
 
         return System.from_names(
-            self.devices, shares, accounting=self.accounting, loop=self.loop, wear_price=self.wear_price
+            self.devices,
+            shares,
+            accounting=self.accounting,
+            loop=self.loop,
+            wear_price=self.wear_price,
+            burst_reserve=self.burst_reserve,
         )
 
     @cached_property
@@ -589,7 +598,8 @@ class Storage(Problem[BatchState, Window]):
             fast_only_us=idle_latency_us(trace.requests, compiled_system.timing, device=0),
             horizon=horizon,
         )
-        return Setup(trace, system, compiled_system, params, MODES[self.mode].tables(trace, compiled_system, horizon))
+        tables = MODES[self.mode].tables(trace, compiled_system, heat_settings_of(system), horizon)
+        return Setup(trace, system, compiled_system, params, tables)
 
     def _allocate(self, n_rows: int, n_pages: int) -> BatchState:
         sizes = self.sizes

@@ -27,11 +27,12 @@ from allocenv.problems.storage.reward.prefetch_gain import NO_INDEX, AccessIndex
 from allocenv.problems.storage.reward.reward import migration_reward, time_saved_us
 from allocenv.problems.storage.reward.urgency import COST_WEIGHT, last_offers, urgency_of
 from allocenv.problems.storage.simulator.heat import (
-    HeatSettings,
     choose_target,
     demote_while_idle,
     serve_and_evict,
-    tuned_settings,
+)
+from allocenv.problems.storage.simulator.heat_settings import (
+    HeatSettings,
 )
 from allocenv.problems.storage.simulator.history import History, history_of
 from allocenv.problems.storage.simulator.prefetch import (
@@ -57,12 +58,12 @@ class MigrationTables(NamedTuple):
     last_offers: IntArray  # [T]  likewise
 
 
-def tables_of(trace: Trace, system: CompiledSystem, horizon: int) -> MigrationTables:
+def tables_of(trace: Trace, system: CompiledSystem, settings: HeatSettings, horizon: int) -> MigrationTables:
     """Return the tables of a trace that has room to prefetch."""
     history = history_of(trace.requests, system)
     features = request_features(trace.requests, system, history)
     accesses = index_accesses(trace) if horizon > 0 else NO_INDEX
-    return MigrationTables(history, tuned_settings(system), features, accesses, last_offers(trace.requests, history))
+    return MigrationTables(history, settings, features, accesses, last_offers(trace.requests, history))
 
 
 def reset(trace: Trace, batch_state: BatchState, row: int) -> None:
@@ -202,7 +203,7 @@ MODE = Mode(
     features=FEATURES,
     n_slots=N_CANDIDATES + 1,
     steps_per_request=N_CANDIDATES + 1,
-    defaults={"accounting": "background", "loop": "open", "wear_price": 2.0},
+    defaults={"accounting": "background", "loop": "open", "wear_price": 2.0, "burst_reserve": 1.0},
     tables=tables_of,
     step=step,
 )

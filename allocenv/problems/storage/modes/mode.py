@@ -5,6 +5,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from allocenv.core import FeatureNames, IntArray, Outcome
 from allocenv.problems.storage.episode import BatchState, EpisodeParams
+from allocenv.problems.storage.simulator.heat_settings import HeatSettings
 from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 
@@ -23,5 +24,5 @@ class Mode(NamedTuple):
     n_slots: int
     steps_per_request: int  # at most
     defaults: dict[str, Any]  # the defaults of those parameters of `Storage` that depend on the mode
-    tables: Callable[[Trace, CompiledSystem, int], Tables]  # the last argument is `EpisodeParams.horizon`
+    tables: Callable[[Trace, CompiledSystem, HeatSettings, int], Tables]  # the last is `EpisodeParams.horizon`
     step: StepKernel

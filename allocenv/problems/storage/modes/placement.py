@@ -17,16 +17,17 @@ from allocenv.problems.storage.observation.placement import FEATURES, observe, r
 from allocenv.problems.storage.reward.placement_gain import NO_VALUES, PageValues, page_values, placement_gain_us
 from allocenv.problems.storage.reward.reward import placement_reward, time_saved_us
 from allocenv.problems.storage.simulator.heat import (
-    HeatSettings,
     choose_target,
     demote_while_idle,
     may_place,
     serve_and_evict,
     target_of,
-    tuned_settings,
+)
+from allocenv.problems.storage.simulator.heat_settings import (
+    HeatSettings,
 )
 from allocenv.problems.storage.simulator.history import History, history_of
-from allocenv.problems.storage.simulator.system import CompiledSystem
+from allocenv.problems.storage.simulator.system import DEFAULT_BURST_RESERVE, CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 
 
@@ -40,11 +41,11 @@ class PlacementTables(NamedTuple):
     values: PageValues  # only the reward `gain` reads them
 
 
-def tables_of(trace: Trace, system: CompiledSystem, horizon: int) -> PlacementTables:
+def tables_of(trace: Trace, system: CompiledSystem, settings: HeatSettings, horizon: int) -> PlacementTables:
     """Return the tables of a trace, for rewards that look at the requests before `horizon`."""
     history = history_of(trace.requests, system)
-    values = page_values(trace, system, history, horizon) if horizon > 0 else NO_VALUES
-    return PlacementTables(history, tuned_settings(system), request_features(trace.requests, history), values)
+    values = page_values(trace, system, history, settings, horizon) if horizon > 0 else NO_VALUES
+    return PlacementTables(history, settings, request_features(trace.requests, history), values)
 
 
 @kernel
@@ -147,7 +148,7 @@ MODE = Mode(
     features=FEATURES,
     n_slots=1,
     steps_per_request=1,
-    defaults={"accounting": "charged", "loop": "closed", "wear_price": 0.0},
+    defaults={"accounting": "charged", "loop": "closed", "wear_price": 0.0, "burst_reserve": DEFAULT_BURST_RESERVE},
     tables=tables_of,
     step=step,
 )

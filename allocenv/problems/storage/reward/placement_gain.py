@@ -34,11 +34,12 @@ from allocenv.problems.storage.simulator.guard import Guard, allocate_guard
 from allocenv.problems.storage.simulator.heat import (
     NEARLY_FULL,
     EvictionPrices,
-    HeatSettings,
     choose_target,
     demote_while_idle,
     serve_and_evict,
-    tuned_settings,
+)
+from allocenv.problems.storage.simulator.heat_settings import (
+    HeatSettings,
 )
 from allocenv.problems.storage.simulator.history import SEQUENTIAL_WINDOW, History
 from allocenv.problems.storage.simulator.serving import STAY
@@ -88,13 +89,15 @@ class _Evictions(NamedTuple):
     time_us: Annotated[Array, "D"]  # the total time that requests took to make room on each device
 
 
-def page_values(trace: Trace, system: CompiledSystem, history: History, horizon: int) -> PageValues:
+def page_values(
+    trace: Trace, system: CompiledSystem, history: History, settings: HeatSettings, horizon: int
+) -> PageValues:
     """Return the values of the pages of the requests before `horizon`. They depend on no request from there on."""
     requests = trace.part(0, horizon).requests
     first_access = np.cumsum(requests.n_pages, dtype=np.int64) - requests.n_pages
     clock = np.repeat(history.clock[:horizon], requests.n_pages)
 
-    evictions = _evictions_of_heat(requests, system, history, first_access)
+    evictions = _evictions_of_heat(requests, system, history, settings, first_access)
     run_pages = _run_pages(requests)
     spared_seek_us = _spared_seeks_us(requests, system)
 
@@ -300,7 +303,7 @@ def _room_price_us(
 
 
 def _evictions_of_heat(
-    requests: Requests, system: CompiledSystem, history: History, first_access: LongArray
+    requests: Requests, system: CompiledSystem, history: History, settings: HeatSettings, first_access: LongArray
 ) -> _Evictions:
     """Let the rule serve the requests, without prefetching and without the guard."""
     n_pages = len(requests.address)
@@ -312,9 +315,7 @@ def _evictions_of_heat(
     evictions.evicted_at[:] = NEVER
 
     prices = allocate_arrays(EvictionPrices, B=1, D=n_devices)
-    _replay(
-        requests, system, history, tuned_settings(system), first_access, state, allocate_guard(1), prices, evictions
-    )
+    _replay(requests, system, history, settings, first_access, state, allocate_guard(1), prices, evictions)
     return evictions
 
 

@@ -27,12 +27,13 @@ from allocenv.jit.indices import as_index
 from allocenv.problems.storage.simulator.costs import access_us, eviction_us, page_saving_us, wear_us
 from allocenv.problems.storage.simulator.devices import WRITE
 from allocenv.problems.storage.simulator.guard import Guard, allows_admission, allows_idle_moves, serve_guarded
+from allocenv.problems.storage.simulator.heat_settings import HeatSettings
 from allocenv.problems.storage.simulator.history import TIME_CONSTANTS, History, heat_at
 from allocenv.problems.storage.simulator.idle import idle_from, next_arrival
 from allocenv.problems.storage.simulator.moves import can_admit, count_elsewhere, make_room
 from allocenv.problems.storage.simulator.serving import STAY
 from allocenv.problems.storage.simulator.state import NEVER, State
-from allocenv.problems.storage.simulator.system import CHARGED, CompiledSystem
+from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests
 from allocenv.problems.storage.simulator.victims import line_up, may_evict, run_around
 
@@ -52,67 +53,6 @@ ANY_DEVICE = -1
 
 
 @by_address
-class HeatSettings(NamedTuple):
-    """The settings of placement and demotion by heat."""
-
-    count_weights: tuple[float, ...]  # the expected uses for each unit of the access counts, [H]
-    written_weight: float  # how much the counts of a page weigh if all its accesses are writes
-    read_margin: float  # the expected uses that a read needs beyond its costs to move up
-    write_margin: float  # the same for a write; a negative one favours the faster devices
-    loss_weight: float  # of the later savings that are lost if a write takes pages down
-    queue_weight: float  # of a write's wait, which also delays the requests behind it
-    wear_weight: float
-
-    victim_weight: float  # of the victims' worth, in the price of room
-    eviction_weight: float  # of the time to evict, in the price of room on a full device
-    later_eviction_weight: float  # the same while there is room
-
-    run_weight: float  # of the time to evict, in the choice among runs
-    neighbour_age_ratio: float  # see `victims.run_around`
-    max_run_pages: int
-
-    min_reserve: float  # the fraction of a device that demotion keeps free without any bursts
-    burst_reserve: float  # the fraction of the largest burst for which it keeps room
-
-
-# `python -m benchmarks.tuning.heat` tunes both on the first halves of traces.
-CHARGED_SETTINGS = HeatSettings(
-    count_weights=(0.00672, 0.0938, 0.28, 0.19),
-    written_weight=0.68,
-    read_margin=1.16,
-    write_margin=-0.8,
-    loss_weight=5.2,
-    queue_weight=1.0,
-    wear_weight=1.0,
-    victim_weight=0.592,
-    eviction_weight=1.5,
-    later_eviction_weight=1.68,
-    run_weight=3.62,
-    neighbour_age_ratio=0.61,
-    max_run_pages=32,
-    min_reserve=0.05,
-    burst_reserve=0.32,
-)
-BACKGROUND_SETTINGS = HeatSettings(
-    count_weights=(0.064, 0.245, 0.0171, 0.032),
-    written_weight=0.024,
-    read_margin=0.42,
-    write_margin=-0.38,
-    loss_weight=1.5,
-    queue_weight=1.7,
-    wear_weight=1.35,
-    victim_weight=0.112,
-    eviction_weight=0.13,
-    later_eviction_weight=0.036,
-    run_weight=0.0256,
-    neighbour_age_ratio=0.52,
-    max_run_pages=16,
-    min_reserve=0.0312,
-    burst_reserve=0.32,
-)
-
-
-@by_address
 class EvictionPrices(NamedTuple):
     """Moving averages over the recent victims of each device, per page. They start at 0."""
 
@@ -126,11 +66,6 @@ class Victims(NamedTuple):
     begin: int
     end: int
     dest: int
-
-
-def tuned_settings(system: CompiledSystem) -> HeatSettings:
-    """Return the settings for a system's accounting."""
-    return CHARGED_SETTINGS if system.accounting == CHARGED else BACKGROUND_SETTINGS
 
 
 # Values and prices

@@ -37,6 +37,8 @@ MAX_WEAR_PRICE = 1e6  # a second per KiB; far larger prices would overflow the c
 KINDS = ("tier", "cache")
 DAY_US = 86_400e6
 
+DEFAULT_BURST_RESERVE = 0.32
+
 # The fraction of the trace's pages that fits on the second slowest device. Each faster device holds half as much. For
 # two and three devices, these are the capacities in Sibyl (ISCA 2022).
 DEFAULT_FRACTION = 0.1
@@ -86,6 +88,7 @@ class System:
         write_through: in a cache, admitted writes go to both devices at once. Otherwise they go to the faster one, and
             to the slower one when the page is evicted (write-back).
         wear_price: the price of wearing the fastest device, in microseconds of latency per KiB written to it.
+        burst_reserve: the fraction of the largest burst of writes for which `heat` keeps room free in idle time.
     """
 
     devices: tuple[Device, ...]
@@ -96,6 +99,7 @@ class System:
     kind: str = "tier"
     write_through: bool = False
     wear_price: float = 0.0
+    burst_reserve: float = DEFAULT_BURST_RESERVE
 
     def __post_init__(self) -> None:
         n_devices = len(self.devices)
@@ -118,6 +122,8 @@ class System:
             raise UserError(f"Expected speed > 0, got {self.speed}.")
         if not 0 <= self.wear_price <= MAX_WEAR_PRICE:
             raise UserError(f"Expected wear_price from 0 to {MAX_WEAR_PRICE:,.0f} µs per KiB, got {self.wear_price}.")
+        if not 0 <= self.burst_reserve < math.inf:
+            raise UserError(f"Expected burst_reserve of at least 0, got {self.burst_reserve}.")
 
     @classmethod
     def from_names(cls, devices: str = "H&M", shares: Sequence[float] | None = None, **options: Any) -> "System":

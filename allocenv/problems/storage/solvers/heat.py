@@ -7,7 +7,6 @@ has repeated.
 """
 
 import math
-from typing import NamedTuple
 
 from allocenv.core import Array
 from allocenv.core.arrays import allocate_arrays
@@ -20,12 +19,16 @@ from allocenv.problems.storage.simulator.devices import READ
 from allocenv.problems.storage.simulator.guard import Guard, allocate_guard, follow_simulation
 from allocenv.problems.storage.simulator.heat import (
     EvictionPrices,
-    HeatSettings,
     choose_target,
     demote_while_idle,
     room_price_us,
     serve_and_evict,
-    tuned_settings,
+)
+from allocenv.problems.storage.simulator.heat_settings import (
+    PREFETCH_SETTINGS,
+    HeatSettings,
+    PrefetchSettings,
+    heat_settings_of,
 )
 from allocenv.problems.storage.simulator.history import TIME_CONSTANTS, History, heat_at, history_of
 from allocenv.problems.storage.simulator.prefetch import (
@@ -44,36 +47,6 @@ from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import CompiledSystem, System
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.problems.storage.solvers.choosers import AT_RANDOM, BY_RULE, IN_HINDSIGHT, NOT_AT_ALL
-
-
-class PrefetchSettings(NamedTuple):
-    """The terms of the log-odds that an extent will be read. Each weight multiplies a log2(1 + x)."""
-
-    bias: float  # of a neighbour
-    behind_bias: float  # added for the one before the read
-    streak_weight: float  # x: the sequential reads that have led up to the read
-    distance_weight: float  # x: the pages from the read to the extent's far end, in units of the read
-    heat_weight: float  # x: four times the extent's slowest access count
-
-    successor_bias: float
-    rank_bias: float  # added for the second successor
-    repeat_weight: float  # x: how often in a row it has repeated
-
-    reads_per_hit: float  # the number of reads that an extent serves if it is read at all
-
-
-#: `python -m benchmarks.tuning.heat` tunes them on the first halves of traces.
-PREFETCH_SETTINGS = PrefetchSettings(
-    bias=-2.01,
-    behind_bias=0.75,
-    streak_weight=0.872,
-    distance_weight=-0.825,
-    heat_weight=0.32,
-    successor_bias=0.95,
-    rank_bias=-1.4,
-    repeat_weight=1.81,
-    reads_per_hit=1.44,
-)
 
 RATE_WINDOW = 32  # the requests from which the rule estimates the rate of arrivals
 
@@ -101,7 +74,7 @@ class HeatReplayer:
         if self.chooser != NOT_AT_ALL and trace.original_footprint is None:
             raise ValueError("Expected a trace from `with_room_to_prefetch`; otherwise prefetching sees the future.")
 
-        self.settings = tuned_settings(compiled_system)
+        self.settings = heat_settings_of(system)
         self.prefetch_settings = PREFETCH_SETTINGS
         self._history = history_of(trace.requests, compiled_system)
         self._index = index_accesses(trace) if chooser == IN_HINDSIGHT else NO_INDEX

@@ -8,12 +8,14 @@ from allocenv.problems.storage.reward.placement_gain import NO_VALUES, PageValue
 from allocenv.problems.storage.simulator.guard import Guard, allocate_guard, follow_simulation
 from allocenv.problems.storage.simulator.heat import (
     EvictionPrices,
-    HeatSettings,
     demote_while_idle,
     may_place,
     serve_and_evict,
     target_of,
-    tuned_settings,
+)
+from allocenv.problems.storage.simulator.heat_settings import (
+    HeatSettings,
+    heat_settings_of,
 )
 from allocenv.problems.storage.simulator.history import History, history_of
 from allocenv.problems.storage.simulator.simulation import Simulation
@@ -38,9 +40,11 @@ class PlacementReplayer:
         compiled_system = system.compile(trace)
         self.chooser = chooser
         self._history = history_of(trace.requests, compiled_system)
-        self._values = (
-            page_values(trace, compiled_system, self._history, len(trace)) if chooser == IN_HINDSIGHT else NO_VALUES
-        )
+        self._settings = heat_settings_of(system)
+        self._values = NO_VALUES
+        if chooser == IN_HINDSIGHT:
+            self._values = page_values(trace, compiled_system, self._history, self._settings, len(trace))
+
         self._guard = allocate_guard(1)
         self._prices = allocate_arrays(EvictionPrices, B=1, D=len(system.devices))
 
@@ -50,7 +54,7 @@ class PlacementReplayer:
             simulation.trace.requests,
             simulation.compiled_system,
             self._history,
-            tuned_settings(simulation.compiled_system),
+            self._settings,
             self._values,
             simulation.state,
             self._guard,

@@ -16,10 +16,10 @@ from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.observation.migration import STOP_SLOT, TRACK_RECORD
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.reward.prefetch_gain import ROOM_WEIGHT
-from allocenv.problems.storage.simulator.heat import tuned_settings
+from allocenv.problems.storage.simulator.heat_settings import PREFETCH_SETTINGS, heat_settings_of
 from allocenv.problems.storage.simulator.prefetch import with_room_to_prefetch
 from allocenv.problems.storage.simulator.simulation import Simulation
-from allocenv.problems.storage.solvers.heat import PREFETCH_SETTINGS, HeatReplayer
+from allocenv.problems.storage.solvers.heat import HeatReplayer
 from allocenv.problems.storage.solvers.registry import POLICIES, replay_policy
 from allocenv.problems.storage.solvers.replay import ReplayPolicy
 from tests.reference.storage_heat_reference import SlowHeat
@@ -101,7 +101,7 @@ def test_heat_as_a_placement_rule_matches_the_reference(devices, seed):
     trace = trace_with_repeats(100, np.random.default_rng(seed))
     system = Storage(devices=devices, shares=(0.2,) * devices.count(",")).system
     simulation = Simulation(trace, system)
-    twin = SlowHeat(slow_twin(trace, system), tuned_settings(simulation.compiled_system), wear_us=0.0)
+    twin = SlowHeat(slow_twin(trace, system), heat_settings_of(system), wear_us=0.0)
 
     simulation.run(HeatReplayer(trace, system, is_guarded=False))
 

@@ -14,7 +14,7 @@ from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.reward.placement_gain import placement_gain_us
 from allocenv.problems.storage.reward.reward import PAYOUT_REQUESTS
 from allocenv.problems.storage.simulator.costs import eviction_us
-from allocenv.problems.storage.simulator.heat import tuned_settings
+from allocenv.problems.storage.simulator.heat_settings import heat_settings_of
 from allocenv.problems.storage.solvers.registry import replay_policy
 from tests.reference.storage_heat_reference import SlowHeat
 from tests.reference.storage_placement_reference import SlowGains, SlowPlacement
@@ -65,8 +65,8 @@ def test_episodes_match_the_reference(devices, simulation, seed):
     )
     _, system, compiled_system, params, _ = batch.problem.setup_of(batch.state, 0)
 
-    twin = SlowPlacement(slow_twin(trace, system), tuned_settings(compiled_system), compiled_system.wear_us)
-    gains = SlowGains(SlowHeat(slow_twin(trace, system), tuned_settings(compiled_system), compiled_system.wear_us))
+    twin = SlowPlacement(slow_twin(trace, system), heat_settings_of(system), compiled_system.wear_us)
+    gains = SlowGains(SlowHeat(slow_twin(trace, system), heat_settings_of(system), compiled_system.wear_us))
     paid_us = 0.0
 
     while not twin.is_over:
