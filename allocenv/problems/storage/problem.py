@@ -42,6 +42,7 @@ from allocenv.problems.storage.episode import (
     slow_only_latency_us,
 )
 from allocenv.problems.storage.instances.sets import (
+    HOSTING,
     INSTANCE_SETS,
     REAL_SETS,
     FirstHalves,
@@ -49,6 +50,7 @@ from allocenv.problems.storage.instances.sets import (
     SyntheticMix,
     Window,
     WindowSource,
+    hosting_replays,
     real_replays,
     replay_of,
     windows_overlap,
@@ -558,6 +560,8 @@ class Storage(Problem[BatchState, Window]):
     def _replays_of(self, set_name: str) -> Iterable[Window]:
         if set_name in REAL_SETS:
             return map(self._as_read, real_replays(set_name))
+        if set_name == HOSTING:
+            return map(self._as_read, hosting_replays())
         if set_name in REAL_TRACES:
             return map(replay_of, self._read(set_name))
         return map(replay_of, self.windows.test_traces())

@@ -53,6 +53,11 @@ REAL_SETS = {
 PART_REQUESTS = 20_000  # with fewer, the devices are too small for any policy to gain much on some traces
 MAX_PARTS = 4  # of one recording
 
+# Production servers that serve only for tests: no agent or heuristic may be trained or tuned on them.
+HOSTING = "hosting"
+HOSTING_SERVERS = ("mysql", "webserver", "mssql")
+HOSTING_REQUESTS = 40_000  # the shortest has hardly more
+
 N_TEST_TRACES = 4  # of a group in a source; all of them would take long
 MIN_REPLAY_REQUESTS = 100  # a shorter trace cannot be split into a half to learn from and a half to measure
 VALIDATION_EPISODES = 10  # a validation replay is at most as long as this many training windows
@@ -71,9 +76,13 @@ INSTANCE_SETS = {
     "real": f"disjoint parts of up to {PART_REQUESTS:,} requests from the second halves of {', '.join(_WITH_REUSE)}",
     "real_validation": "the same from their first halves, for tuning",
     "real_migration": f"the parts of {', '.join(_FOR_MIGRATION)} in `real`, in mode `migration`",
+    HOSTING: f"the first {HOSTING_REQUESTS:,} requests of {', '.join(HOSTING_SERVERS)}, with H,L_SSD; only for tests",
     **REAL_TRACES,
 }
-INSTANCE_SET_PARAMS = {"real_migration": {"mode": "migration", "assumed_interval_ms": 5.0}}
+INSTANCE_SET_PARAMS: dict[str, dict[str, object]] = {
+    "real_migration": {"mode": "migration", "assumed_interval_ms": 5.0},
+    HOSTING: {"devices": "H,L_SSD"},
+}
 
 
 @dataclass(frozen=True, eq=False)
@@ -231,6 +240,12 @@ def real_replays(set_name: str) -> Iterator[Window]:
                 offset = half * half_length + index * (half_length // n_parts)
                 part = replace(trace.part(offset, offset + length).head(length), name=f"{recording}@{offset}")
                 yield replace(replay_of(part), recording=recording, offset=offset)
+
+
+def hosting_replays() -> Iterator[Window]:
+    """Yield the replays of the set `hosting`. Raises MissingData without their files."""
+    for server in HOSTING_SERVERS:
+        yield replay_of(replace(find_trace(server).head(HOSTING_REQUESTS), name=server))
 
 
 class WindowSource(Protocol):

@@ -44,6 +44,10 @@ LAYOUTS = (
     TraceLayout(
         "biosnoop", f"{_BIOSNOOP_COLUMNS},-", f"TIMESTAMP {_BIOSNOOP_HEADER} QUE(ms) LAT(ms)", empty_is_flush=True
     ),
+    # The load files of blkreplay: github.com/schoebel/blkreplay
+    TraceLayout(
+        "blkreplay", "time:s,offset:512,size:512,op,-,-", "start sector length op replay_delay=0 replay_duration=0"
+    ),
     # Florida International University's deduplication traces (Koller and Rangaswami, FAST 2010)
     TraceLayout("fiu", "time:ns,-,-,offset:512,size:512,op,volume,volume,-"),
     # iosnoop from perf-tools: plain, with -s, with -t and with both
