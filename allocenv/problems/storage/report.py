@@ -39,7 +39,7 @@ def baselines(problem: Storage) -> Baselines:
             search="oracle_prefetch",
             pretrained="migration",
             second_rule="heat",
-            rivals=("frequency",),
+            rivals=("readahead", "frequency"),
         )
     return Baselines(
         naive="slow_only",

@@ -4,6 +4,11 @@ The rule prefetches an extent if the time that a read of it would save, times th
 the wear, the price of the room, and the expected delay of other requests. The probability is a logistic function: for
 a neighbour of the read, of the sequential streak, the distance and the extent's heat; for a successor, of how often it
 has repeated.
+
+`readahead` is the textbook prefetcher of operating systems. It fetches one extent after a read that continues another,
+and doubles that window with each further sequential read. It ignores what a fetch costs.
+
+Source: Wu et al., "Linux readahead: less tricks for more", Linux Symposium 2007.
 """
 
 import math
@@ -34,6 +39,7 @@ from allocenv.problems.storage.simulator.history import TIME_CONSTANTS, History,
 from allocenv.problems.storage.simulator.prefetch import (
     BEHIND,
     FIRST_SUCCESSOR,
+    N_AHEAD,
     N_CANDIDATES,
     CandidateExtents,
     list_candidates,
@@ -46,7 +52,7 @@ from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import CompiledSystem, System
 from allocenv.problems.storage.simulator.trace import Requests, Trace
-from allocenv.problems.storage.solvers.choosers import AT_RANDOM, BY_RULE, IN_HINDSIGHT, NOT_AT_ALL
+from allocenv.problems.storage.solvers.choosers import AT_RANDOM, BY_READAHEAD, BY_RULE, IN_HINDSIGHT, NOT_AT_ALL
 
 RATE_WINDOW = 32  # the requests from which the rule estimates the rate of arrivals
 
@@ -129,6 +135,8 @@ def _replay(
                 )
             elif chooser == AT_RANDOM:
                 slot, device = _choose_at_random(system, state, candidates, rng)
+            elif chooser == BY_READAHEAD:
+                slot, device = _choose_by_readahead(system, history, state, candidates, 0)
             else:
                 slot, device = _choose_by_rule(
                     requests, system, history, settings, prefetch_settings, state, prices, candidates, 0
@@ -220,6 +228,23 @@ def _log_odds(
     heat = heat_at(history, last_use, read, len(TIME_CONSTANTS) - 1)
     log_odds += settings.distance_weight * math.log2(1.0 + distance / requests.n_pages[read])
     return log_odds + settings.heat_weight * math.log2(1.0 + 4.0 * heat)
+
+
+@kernel
+def _choose_by_readahead(
+    system: CompiledSystem, history: History, state: State, candidates: CandidateExtents, row: int
+) -> tuple[int, int]:
+    """Return the nearest extent of the readahead window that can go to the fastest device, or else the stop."""
+    streak = history.streak[state.next_request[row] - 1]
+
+    n_extents = 0
+    if streak > 0:
+        n_extents = min(1 << min(streak - 1, N_AHEAD), N_AHEAD)  # a long streak would overflow the shift
+
+    for slot in range(n_extents):
+        if pages_to_promote(system, state, candidates, row, slot, 0) > 0:
+            return slot, 0
+    return STOP_SLOT, system.capacity.size - 1
 
 
 @kernel
