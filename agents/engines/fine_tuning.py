@@ -16,7 +16,9 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.config.layers import ConfigLayers
 from allocenv.agents.config.overrides import PARAMS_PREFIX
 from allocenv.agents.config.resolving import DEFAULT_AGENT, resolve_config, tree_config
+from allocenv.agents.config.tables import get_table
 from allocenv.agents.files.model_cards import model_cards, weights_file
+from allocenv.agents.files.sources import find_agent_files
 from allocenv.agents.files.weights import match_weights, read_exported
 from allocenv.agents.registry import agent_class
 from allocenv.agents.solvers.pretrained import suitable_names
@@ -87,6 +89,10 @@ def adapt(layers: ConfigLayers, data: str | None, planners_params: PlannersParam
     if data is not None:
         adapted = _with_split(adapted, planners_params)
         adapted = _with_pretrained(_with_suitable_network(adapted))
+
+    adapted = _with_inherited_tuning(adapted)
+    if data is not None:
+        adapted = _with_tuning(adapted)
     return _with_lower_rate(adapted)
 
 
@@ -178,6 +184,41 @@ def _fits(pretrained: str, config: RunConfig) -> bool:
         except UserError:
             return False
     return True
+
+
+def _with_inherited_tuning(adapted: Adapted) -> Adapted:
+    """Keep the settings of the heuristic on top of which `init` was trained."""
+    config = adapted.config
+    names = spec_of(PROBLEMS[config.problem]).own_data.tuned_params
+    if config.init is None or not names:
+        return adapted
+
+    params = _stored_params(config.init)
+    return adapted.adding({PARAMS_PREFIX + name: params[name] for name in names if name in params})
+
+
+def _stored_params(agent: str) -> Mapping[str, Any]:
+    """Return the problem's parameters in the config of a run or of exported weights; none for any other agent."""
+    files = find_agent_files(agent)
+    if files is None or files.kind == "sb3":
+        return {}
+    if files.kind == "run":
+        return RunConfig.of_run(files.path).params
+
+    _, card = read_exported(files.path)
+    return get_table(get_table(card, "config", agent), "params", agent)
+
+
+def _with_tuning(adapted: Adapted) -> Adapted:
+    """Tune the problem's heuristic on the training data, unless the user has chosen its settings."""
+    config = adapted.config
+    own_data = spec_of(PROBLEMS[config.problem]).own_data
+    keys = {f"{table}.{name}" for table in ("params", "train_params") for name in own_data.tuned_params}
+    if not keys or not keys.isdisjoint(adapted.layers.users_keys):
+        return adapted
+
+    tuning = own_data.tune(config.make_problem())
+    return adapted.adding({PARAMS_PREFIX + name: value for name, value in tuning.params.items()}, tuning.note)
 
 
 def _with_lower_rate(adapted: Adapted) -> Adapted:

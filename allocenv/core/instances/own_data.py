@@ -29,6 +29,18 @@ class DataSplit(NamedTuple):
     note: str = ""
 
 
+class Tuning(NamedTuple):
+    """The result of tuning a heuristic on the training data of `train --input`.
+
+    Args:
+        params: the problem's parameters that hold its new settings; empty if nothing has changed.
+        note: a sentence that tells the user about it.
+    """
+
+    params: Mapping[str, Any] = {}
+    note: str = ""
+
+
 def split_files(files: Sequence[str | Path], built_in_names: Container[str] = ()) -> DataSplit:
     """Hold out the last third of the files by name, with day2 before day10. If enough are left, some only validate."""
     paths = sorted((Path(file).as_posix() for file in files), key=_natural_order)
@@ -74,6 +86,9 @@ class OwnData(NamedTuple):
         parts: (instance) -> a description of each of its parts, such as a VM with its machine. Two files that have
             most of them in common are not independent instances.
         parts_name: what messages call those parts.
+        tune: (the problem in training) -> better settings for a heuristic on top of which the agent acts.
+        tuned_params: the parameters that `tune` sets. They are among the problem's `interface_params`, so an agent
+            keeps its own values, and passes them on to a run that starts from it.
     """
 
     split: Callable[[Any], DataSplit] = split_folder
@@ -82,6 +97,8 @@ class OwnData(NamedTuple):
     reading_params: tuple[str, ...] = ()
     parts: Callable[[Any], Iterable[object]] = lambda instance: ()
     parts_name: str = "parts"
+    tune: Callable[[Any], Tuning] = lambda problem: Tuning()
+    tuned_params: tuple[str, ...] = ()
 
 
 def _natural_order(name: str) -> list[str | int]:

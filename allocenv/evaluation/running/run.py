@@ -183,6 +183,7 @@ def _results_without_rows(
                 *_lost_data_cautions(job),
                 *_near_copy_cautions(job),
                 *_stop_rule_cautions(job),
+                *_own_tuning_cautions(job),
             ],
             BACKGROUND: [*setting.training_notes, *_method_notes(job, methods)],
             "reference": reference,
@@ -510,6 +511,21 @@ def _stop_rule_cautions(job: EvaluationJob) -> list[str]:
     return [
         f"{CAUTION} the stop rule cannot apply to {', '.join(names)}, for lack of probabilities of the legal actions. "
         f"Agents that have them wait or stop only above a probability of {threshold:g}."
+    ]
+
+
+def _own_tuning_cautions(job: EvaluationJob) -> list[str]:
+    """Return a caution for each agent that acts on top of a tuned heuristic, while the baselines have none."""
+    problem = job.setting.problem
+    own_data = spec_of(problem).own_data
+    untuned = [param for param in own_data.tuned_params if getattr(problem, param) == getattr(type(problem), param)]
+
+    return [
+        f"{CAUTION} {name} has its own {param}, which the baselines lack. To give them the same, name its run in place "
+        "of the problem."
+        for name, (agent, *_) in job.agents.items()
+        for param in untuned
+        if getattr(problem_for(agent, problem), param) != getattr(problem, param)
     ]
 
 

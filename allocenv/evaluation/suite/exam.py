@@ -15,7 +15,7 @@ from allocenv.evaluation.suite.anchors import Anchors
 from allocenv.evaluation.suite.meter import Meter, instance_fingerprint
 from allocenv.evaluation.suite.random_agent import RandomAgent
 from allocenv.evaluation.suite.task import TestSet, Variation
-from allocenv.problems.registry import make_problem
+from allocenv.problems.registry import make_problem, spec_of
 from allocenv.utils.errors import UserError
 
 EPISODES_PER_BATCH = 256  # limits the memory of a test
@@ -92,6 +92,10 @@ def _problem_for(agent: Agent, part: Variation, padded_problem: Problem) -> Prob
     for name, value in interface.items():
         if part.params.get(name, value) != value:
             raise UserError(f"The agent needs {name}={value}, but the task has {name}={part.params[name]}.")
+
+    for name in spec_of(problem).own_data.tuned_params:
+        if interface.get(name, getattr(problem, name)) != getattr(problem, name):
+            raise UserError(f"{agent.name} was trained with its own {name}, which the task fixes. Use `evaluate`.")
 
     own_problem = problem_for(agent, problem)
     if changes_observation(type(own_problem), type(problem)):

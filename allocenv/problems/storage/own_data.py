@@ -1,11 +1,16 @@
-"""A user's traces in `train --input`: the later half of each is held out."""
+"""A user's traces in `train --input`: the later half of each is held out, and `heat` is tuned on the earlier."""
 
+import math
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from allocenv.core.instances.own_data import DataSplit, OwnData
+from allocenv.core.instances.own_data import DataSplit, OwnData, Tuning
 from allocenv.problems.storage.instances.sets import FixedWindows, Window, content_of
+from allocenv.problems.storage.instances.supplied import as_replay
 from allocenv.problems.storage.problem import Storage
+from allocenv.problems.storage.simulator.simulation import MIN_RELIABLE_REQUESTS
+from allocenv.problems.storage.solvers.heat_tuning import tune_heat
+from allocenv.problems.storage.solvers.registry import TUNED_HEAT
 from allocenv.utils.hashing import fingerprint
 
 # By default, only the start of a long trace is read. Warming up takes time for each earlier request, and each
@@ -14,6 +19,11 @@ MAX_REQUESTS = {"placement": 120_000, "migration": 60_000}
 MAX_PAGES = 800_000
 
 BLOCK_REQUESTS = 25  # the requests behind one checksum
+
+# Tuning replays its requests about a hundred times, so these limits keep it shorter than the training.
+TUNING_REQUESTS = 30_000  # of all traces together
+TUNING_TRACES = 6
+TUNING_STEPS = (0.8, 0.4)
 
 
 def split(problem: Storage) -> DataSplit:
@@ -42,6 +52,26 @@ def training_data(problem: Storage) -> Iterable[Window]:
     return [Window(trace, 0, len(trace) // 2) for trace in problem.windows.traces]
 
 
+def tune(problem: Storage) -> Tuning:
+    """Tune `heat` on the latest requests of the training data. In mode `placement`, that gains nothing."""
+    if problem.mode != "migration":
+        return Tuning()
+
+    windows = [window for window in training_data(problem) if len(window) >= MIN_RELIABLE_REQUESTS]
+    if not windows:
+        return Tuning(note=f"With under {MIN_RELIABLE_REQUESTS:,} training requests in a trace, heat is not tuned.")
+
+    windows = windows[:: math.ceil(len(windows) / TUNING_TRACES)]
+    length = TUNING_REQUESTS // len(windows)
+    parts = [Window(window.trace, max(window.begin, window.end - length), window.end) for window in windows]
+    tuned = tune_heat([as_replay(part).trace for part in parts], [problem.system], TUNING_STEPS)
+
+    if tuned.gain == 0:
+        return Tuning(note="Tuning found no better settings for heat.")
+    note = f"Tuning heat saved {tuned.gain:.1%} on the training data. The agent prefetches on top of this {TUNED_HEAT}."
+    return Tuning({"heat_settings": tuned.settings}, note)
+
+
 def checksums(window: Window) -> Iterator[str]:
     """Yield a checksum for each whole block of measured requests. It has their position, since traces loop."""
     begin, end = window.offset + window.measure_from, window.offset + window.end
@@ -51,4 +81,6 @@ def checksums(window: Window) -> Iterator[str]:
         yield fingerprint((position, content_of(window, position, position + BLOCK_REQUESTS)))
 
 
-OWN_DATA = OwnData(split, training_data, checksums, reading_params=Storage.generator_params)
+OWN_DATA = OwnData(
+    split, training_data, checksums, reading_params=Storage.generator_params, tune=tune, tuned_params=("heat_settings",)
+)

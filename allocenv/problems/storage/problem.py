@@ -69,7 +69,7 @@ from allocenv.problems.storage.reward.reward import GAIN, REWARDS
 from allocenv.problems.storage.simulator.devices import find_devices, idle_latency_us, validate_order
 from allocenv.problems.storage.simulator.guard import allocate_guard
 from allocenv.problems.storage.simulator.heat import EvictionPrices
-from allocenv.problems.storage.simulator.heat_settings import heat_settings_of
+from allocenv.problems.storage.simulator.heat_settings import heat_settings_of, parse_settings
 from allocenv.problems.storage.simulator.metrics import N_LEVELS, N_SEGMENTS, latency_curve, measured_metrics
 from allocenv.problems.storage.simulator.prefetch import N_CANDIDATES, CandidateExtents, with_room_to_prefetch
 from allocenv.problems.storage.simulator.state import empty_state, reset_state
@@ -135,6 +135,10 @@ class Storage(Problem[BatchState, Window]):
             `placement`, and 2 otherwise.
         burst_reserve: the fraction of the largest burst of writes so far for which `heat` keeps room free. It needs
             the idle time of an open loop. The default is 0.32 in mode `placement`, and 1 otherwise.
+        heat_settings: changes to the other settings of `heat`, such as `min_reserve=0.1,bias=-1.5`; see
+            `heat_settings.py`. In mode `migration`, `train --input` tunes them unless you set them. They make the
+            baseline `tuned_heat`, and hold wherever another heuristic or an oracle leaves decisions to `heat`. An
+            agent keeps those with which it was trained.
         guard: whether replays stop an agent from being more than 2% slower than the slowest device alone; see
             `guard.py`. Training windows are never guarded, so that an agent sees what its mistakes cost.
         reward: `gain` is what a decision will gain on the later requests of the trace, so that each decision stands
@@ -166,7 +170,7 @@ class Storage(Problem[BatchState, Window]):
     sampling_params = ("source",)
     generator_params = ("format", "columns", "skip_bad", "sort")
     scratch_fields = ("model.noise",)
-    interface_params = ("mode",)
+    interface_params = ("mode", "heat_settings")
 
     mode: str = "placement"
     source: UserSource[Trace | Window] | Trace | WindowSource | None = None
@@ -176,6 +180,7 @@ class Storage(Problem[BatchState, Window]):
     loop: str | None = None
     wear_price: float | None = None
     burst_reserve: float | None = None
+    heat_settings: str = ""
     guard: bool = True
     reward: str = GAIN
     episode: int = 6000
@@ -212,6 +217,7 @@ class Storage(Problem[BatchState, Window]):
 
         for system in self.systems:  # building them validates the remaining parameters
             validate_order(system.devices)
+        parse_settings(self.heat_settings)
         if self.mode == "migration" and self.loop != "open":
             raise UserError(f"Expected loop=open for mode `{self.mode}`: in a closed loop, idle time is unknown.")
 
@@ -234,6 +240,7 @@ class Storage(Problem[BatchState, Window]):
             loop=self.loop,
             wear_price=self.wear_price,
             burst_reserve=self.burst_reserve,
+            heat_settings=self.heat_settings,
         )
 
     @cached_property

@@ -17,7 +17,7 @@ from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.devices import DEVICES
 from allocenv.problems.storage.simulator.metrics import LATENCY_CURVE, latency_curve
 from allocenv.problems.storage.simulator.simulation import MIN_RELIABLE_REQUESTS
-from allocenv.problems.storage.solvers.registry import linear_weights_for
+from allocenv.problems.storage.solvers.registry import TUNED_HEAT, linear_weights_for
 
 MAX_LOAD = 1.05  # slightly above 1, to allow for work that is still queued at the end
 
@@ -27,9 +27,18 @@ QUEUED_IOS = 10
 
 ALWAYS_PLOTTED = ("slow_only",)
 GUARD_SENTENCE = "A guard steps in if an agent does worse than the slow device alone (guard=true)."
+TUNED_SENTENCE = "The row heat keeps its default settings, and each agent those with which it was trained."
 
 
 def baselines(problem: Storage) -> Baselines:
+    """Return the main baselines. With `heat_settings`, the tuned rule takes the lead among the usual ones."""
+    usual = _usual_baselines(problem)
+    if not problem.heat_settings:
+        return usual
+    return usual._replace(rule=TUNED_HEAT, second_rule="heat", rivals=(usual.rule, *usual.rivals))
+
+
+def _usual_baselines(problem: Storage) -> Baselines:
     """Return the main baselines of the problem's mode. Its oracle has the agent's own actions."""
     if problem.mode == "migration":
         rule = "linear" if linear_weights_for(problem) else "heat"
@@ -79,6 +88,7 @@ def table(problem: Storage, windows: Mapping[str, Window], rows: Sequence[Row]) 
             f"{system.description}. {system.assumptions} "
             "Relative latency is 1 for a fast device of unlimited size, and excludes the policy's own computing time."
             + (f" {GUARD_SENTENCE}" if problem.guard else "")
+            + (f" {TUNED_SENTENCE}" if problem.heat_settings else "")
         ),
         notes=[*_trace_notes(problem, windows), *(_overload_notes(rows) or _burst_notes(problem, rows))],
     )

@@ -10,7 +10,7 @@ from allocenv.problems.storage.report import REPORT
 from allocenv.problems.storage.reward.reward import SAVING
 from allocenv.problems.storage.simulator.devices import DEVICES, Device
 from allocenv.problems.storage.solvers.online import ONLINE_LEARNERS
-from allocenv.problems.storage.solvers.registry import DESCRIPTIONS, OPEN_LOOP_POLICIES, solvers_for
+from allocenv.problems.storage.solvers.registry import DESCRIPTIONS, OPEN_LOOP_POLICIES, TUNED_HEAT, solvers_for
 
 MIN_DISCOUNT_FOR_SAVING = 0.5
 
@@ -47,7 +47,7 @@ SPEC = ProblemSpec(
     solvers=solvers_for,
     solver_descriptions=DESCRIPTIONS,
     solver_requirements={name: {"loop": "open"} for name in OPEN_LOOP_POLICIES}
-    | {"linear": {"mode": "migration", "devices": "H,L_SSD"}},
+    | {"linear": {"mode": "migration", "devices": "H,L_SSD"}, TUNED_HEAT: {"heat_settings": "NAME=VALUE,..."}},
     online_learners=ONLINE_LEARNERS,
     instance_sets=INSTANCE_SETS,
     instance_set_params=INSTANCE_SET_PARAMS,

@@ -1,9 +1,16 @@
-"""The settings of the rule `heat`, and their defaults."""
+"""The settings of the rule `heat`: their defaults, and the changes that a system's `heat_settings` make to them.
 
-from typing import NamedTuple
+A change names a field of `HeatSettings` or `PrefetchSettings`. The four `count_weights` are `count_weight_0` to
+`count_weight_3`.
+"""
+
+import math
+from collections.abc import Mapping
+from typing import Any, NamedTuple
 
 from allocenv.jit import by_address
 from allocenv.problems.storage.simulator.system import DEFAULT_BURST_RESERVE, System
+from allocenv.utils.errors import UserError
 
 
 @by_address
@@ -93,8 +100,68 @@ PREFETCH_SETTINGS = PrefetchSettings(
     reads_per_hit=1.44,
 )
 
+# The settings that are added to something. All others are factors.
+SIGNED_SETTINGS = ("read_margin", "write_margin", "bias", "behind_bias", "successor_bias", "rank_bias")
+
+# The guard relies on a limit to `max_run_pages`. Large bursts are too rare to tune their reserve on: a search halves
+# it, and the next burst overflows.
+_FIXED_SETTINGS = ("max_run_pages", "burst_reserve")
+_COUNT_WEIGHTS = tuple(f"count_weight_{index}" for index in range(len(BACKGROUND_SETTINGS.count_weights)))
+
 
 def heat_settings_of(system: System) -> HeatSettings:
     """Return the settings with which `heat` places and demotes on a system."""
+    values = _all_settings(system)
+    values["count_weights"] = tuple(values[name] for name in _COUNT_WEIGHTS)
+    return HeatSettings(*(values[name] for name in HeatSettings._fields))
+
+
+def prefetch_settings_of(system: System) -> PrefetchSettings:
+    """Return the settings with which `heat` prefetches on a system."""
+    values = _all_settings(system)
+    return PrefetchSettings(*(values[name] for name in PrefetchSettings._fields))
+
+
+def tunable_settings(system: System) -> dict[str, float]:
+    """Return the values of the settings that can be changed; in a closed loop, without those of prefetching."""
+    unused = PrefetchSettings._fields if system.loop == "closed" else ()
+    return {name: value for name, value in _all_settings(system).items() if name not in (*_FIXED_SETTINGS, *unused)}
+
+
+def parse_settings(text: str) -> dict[str, float]:
+    """Return the settings in a text such as `min_reserve=0.1,bias=-1.5`, by name.
+
+    Raises:
+        UserError: a name is unknown, or its value is not a finite number.
+    """
+    names = [name for name in _flat(BACKGROUND_SETTINGS) if name not in _FIXED_SETTINGS]
+
+    values = {}
+    for entry in filter(None, text.replace(" ", "").split(",")):
+        name, _, number = entry.partition("=")
+        if name not in names:
+            raise UserError(f"heat_settings: found {name!r}, expected one of {', '.join(names)}.")
+
+        try:
+            values[name] = float(number)
+        except ValueError:
+            values[name] = math.nan
+        if not math.isfinite(values[name]):
+            raise UserError(f"heat_settings: found {entry!r}, expected a number, as in {name}=0.5.")
+    return values
+
+
+def format_settings(values: Mapping[str, float]) -> str:
+    """Return settings as a text; the inverse of `parse_settings`."""
+    return ",".join(f"{name}={value}" for name, value in values.items())
+
+
+def _all_settings(system: System) -> dict[str, Any]:
     defaults = CHARGED_SETTINGS if system.accounting == "charged" else BACKGROUND_SETTINGS
-    return defaults._replace(burst_reserve=float(system.burst_reserve))
+    return _flat(defaults) | {"burst_reserve": float(system.burst_reserve)} | parse_settings(system.heat_settings)
+
+
+def _flat(settings: HeatSettings) -> dict[str, Any]:
+    """Return these settings and the defaults of prefetching, with a name for each number."""
+    values = settings._asdict() | PREFETCH_SETTINGS._asdict()
+    return dict(zip(_COUNT_WEIGHTS, values.pop("count_weights"), strict=True)) | values

@@ -89,6 +89,7 @@ class System:
             to the slower one when the page is evicted (write-back).
         wear_price: the price of wearing the fastest device, in microseconds of latency per KiB written to it.
         burst_reserve: the fraction of the largest burst of writes for which `heat` keeps room free in idle time.
+        heat_settings: changes to the other settings of `heat`, such as `bias=-1.5`; see `heat_settings.py`.
     """
 
     devices: tuple[Device, ...]
@@ -100,6 +101,7 @@ class System:
     write_through: bool = False
     wear_price: float = 0.0
     burst_reserve: float = DEFAULT_BURST_RESERVE
+    heat_settings: str = ""
 
     def __post_init__(self) -> None:
         n_devices = len(self.devices)

@@ -30,10 +30,10 @@ from allocenv.problems.storage.simulator.heat import (
     serve_and_evict,
 )
 from allocenv.problems.storage.simulator.heat_settings import (
-    PREFETCH_SETTINGS,
     HeatSettings,
     PrefetchSettings,
     heat_settings_of,
+    prefetch_settings_of,
 )
 from allocenv.problems.storage.simulator.history import TIME_CONSTANTS, History, heat_at, history_of
 from allocenv.problems.storage.simulator.prefetch import (
@@ -81,7 +81,7 @@ class HeatReplayer:
             raise ValueError("Expected a trace from `with_room_to_prefetch`; otherwise prefetching sees the future.")
 
         self.settings = heat_settings_of(system)
-        self.prefetch_settings = PREFETCH_SETTINGS
+        self.prefetch_settings = prefetch_settings_of(system)
         self._history = history_of(trace.requests, compiled_system)
         self._index = index_accesses(trace) if chooser == IN_HINDSIGHT else NO_INDEX
 
