@@ -96,7 +96,7 @@ SWEEPS = {
     ),
     "storage/migration": Sweep(
         n_instances=21,
-        heuristics="slow_only,lru,frequency,no_prefetch,heat,linear",
+        heuristics="slow_only,lru,frequency,no_prefetch,readahead,heat,linear",
         base={},
         settings=each("wear_price", 0.0, 10.0),
         growth=[

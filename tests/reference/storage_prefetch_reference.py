@@ -84,6 +84,12 @@ class SlowMigration(SlowHeat):
             if 0 < len(self.moving_pages(slot, device)) <= self.storage.devices[device].n_free
         ]
 
+    def readahead_action(self):
+        """Return the prefetch of `readahead`; None if it stops."""
+        streak = self.history.streak(self.read)
+        window = range(min(2 ** (streak - 1), BEHIND) if streak else 0)
+        return next(((slot, 0) for slot in window if (slot, 0) in self.legal_prefetches()), None)
+
     def step(self, slot, device):
         if slot == STOP:
             self.offer = {}

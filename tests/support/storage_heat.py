@@ -9,7 +9,7 @@ from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.heat import (
     choose_target,
 )
-from allocenv.problems.storage.simulator.heat_settings import PREFETCH_SETTINGS
+from allocenv.problems.storage.simulator.heat_settings import prefetch_settings_of
 from allocenv.problems.storage.simulator.serving import STAY
 from allocenv.problems.storage.solvers.heat import _choose_by_rule
 
@@ -27,7 +27,7 @@ def heat_policy(batch: Batch[Storage]) -> IntArray:
         if problem.steps_left(state, row) <= 0:
             actions[row] = problem.noop_action
         elif problem.mode == "migration":
-            prefetching = (PREFETCH_SETTINGS, state.model, state.prices, state.candidates)
+            prefetching = (prefetch_settings_of(problem.system), state.model, state.prices, state.candidates)
             actions[row] = _choose_by_rule(*knowledge, *prefetching, row)
         else:
             target = choose_target(*knowledge, state.model, state.guard, state.prices, row)

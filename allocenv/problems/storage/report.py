@@ -3,6 +3,7 @@
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
+from statistics import fmean
 from typing import Any
 
 import numpy as np
@@ -90,7 +91,11 @@ def table(problem: Storage, windows: Mapping[str, Window], rows: Sequence[Row]) 
             + (f" {GUARD_SENTENCE}" if problem.guard else "")
             + (f" {TUNED_SENTENCE}" if problem.heat_settings else "")
         ),
-        notes=[*_trace_notes(problem, windows), *(_overload_notes(rows) or _burst_notes(problem, rows))],
+        notes=[
+            *_trace_notes(problem, windows),
+            *(_overload_notes(rows) or _burst_notes(problem, rows)),
+            *_tuning_notes(rows),
+        ],
     )
 
 
@@ -182,6 +187,18 @@ def _burst_notes(problem: Storage, rows: Sequence[Row]) -> list[str]:
         f"Caution: on {worst.instance}, a request takes {seconds:.1f} s on average under {worst.method}, which "
         "suggests that bursts overload a device." + _about_others({row.instance for row in queued})
     ]
+
+
+def _tuning_notes(rows: Sequence[Row]) -> list[str]:
+    """Return a note on the best heuristic that only chooses what to prefetch, if it is ahead of `tuned_heat`."""
+    methods = [name for name in (TUNED_HEAT, "no_prefetch", "readahead", "linear") if name in methods_of(rows)]
+    if TUNED_HEAT not in methods:
+        return []
+
+    best = min(methods, key=lambda name: fmean(row.objective for row in rows if row.method == name))
+    if best == TUNED_HEAT:
+        return []
+    return [f"Caution: {best} leaves placement to {TUNED_HEAT} here, so its result needs the same heat_settings."]
 
 
 def _about_others(labels: Collection[str]) -> str:

@@ -11,6 +11,7 @@ from gymnasium.vector import AsyncVectorEnv
 from sb3_contrib import MaskablePPO
 
 import allocenv
+from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.core.instances.instance_sets import TEST_SEED
 from allocenv.core.solving.rollout import rollout
 from allocenv.evaluation.suite import tasks
@@ -195,6 +196,17 @@ def test_a_trained_agent_cannot_bring_another_observation_than_the_task_has(monk
     results = allocenv.benchmark(agents="vm_two_stage")
 
     assert_is_refused(results, SYNTHETIC, "needs observation=full, but the task has observation=plain")
+
+
+@pytest.mark.slow
+def test_a_trained_agent_cannot_bring_its_own_tuned_heuristic():
+    pretrained = allocenv.load("storage_migration")
+    config = replace(pretrained.config, params={**pretrained.config.params, "heat_settings": "min_reserve=0.3"})
+    agent = TrainedAgent(config, pretrained.weights, "mine")
+
+    results = allocenv.benchmark(agents={"mine": agent}, tasks="storage-migration")
+
+    assert_is_refused(results, SYNTHETIC, "trained with its own heat_settings")
 
 
 @pytest.mark.slow

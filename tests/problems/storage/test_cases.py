@@ -95,6 +95,18 @@ def test_no_clock_operation_or_volume_is_dropped(name, tmp_path):
     assert trace.n_pages == 2
 
 
+def test_a_load_of_blkreplay_is_detected_below_its_licence(tmp_path):
+    header = "Copyright 1&1\n\n####\nstart ; sector; length ; op ;  replay_delay=0 ; replay_duration=0\n"
+    requests = "  0.000000000 ;  16 ;  8 ;RA ; 0.0 ; 0.0\n  1.500000000 ;  80 ; 16 ; W ; 0.0 ; 0.0\n"
+    (tmp_path / "server.load").write_text(2 * header + requests)  # a published file repeats its header
+
+    trace = read_requests(tmp_path / "server.load").trace
+
+    assert trace.requests.time.tolist() == [0, 1_500_000_000]
+    assert trace.requests.is_write.tolist() == [False, True]
+    assert trace.requests.address.tolist() == [2, 10, 11]
+
+
 @pytest.mark.parametrize(
     ("content", "columns", "message"),
     [

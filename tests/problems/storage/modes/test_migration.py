@@ -19,6 +19,7 @@ from allocenv.problems.storage.reward.prefetch_gain import ROOM_WEIGHT
 from allocenv.problems.storage.simulator.heat_settings import PREFETCH_SETTINGS, heat_settings_of
 from allocenv.problems.storage.simulator.prefetch import with_room_to_prefetch
 from allocenv.problems.storage.simulator.simulation import Simulation
+from allocenv.problems.storage.solvers.choosers import BY_READAHEAD
 from allocenv.problems.storage.solvers.heat import HeatReplayer
 from allocenv.problems.storage.solvers.registry import POLICIES, replay_policy
 from allocenv.problems.storage.solvers.replay import ReplayPolicy
@@ -41,6 +42,15 @@ def trace_with_repeats(n_requests, rng):
     order = np.where(rng.random(n_requests) < 0.7, np.arange(n_requests) % (n_requests // 4), np.arange(n_requests))
     addresses = requests.address[requests.first_page]
     return trace_of(addresses[order], requests.n_pages[order], requests.is_write[order], requests.time // 1000)
+
+
+def trace_with_scans(n_requests, rng):
+    """Return a trace in which most requests continue the one before, and most gaps leave time to prefetch."""
+    n_pages = rng.integers(1, 6, n_requests)
+    jumps = 500 * (rng.random(n_requests) < 0.15)
+    addresses = np.cumsum(n_pages + jumps) - n_pages
+    time_us = np.cumsum(rng.choice([50, 3000, 20_000], n_requests))
+    return trace_of(addresses, n_pages, rng.random(n_requests) < 0.05, time_us)
 
 
 def start(trace, end=None, **params):
@@ -106,6 +116,23 @@ def test_heat_as_a_placement_rule_matches_the_reference(devices, seed):
     simulation.run(HeatReplayer(trace, system, is_guarded=False))
 
     assert simulation.latency == pytest.approx([twin.serve(twin.choose_target()) for _ in range(len(trace))])
+    assert_same_devices(simulation.state, twin.storage)
+
+
+@settings(max_examples=15, deadline=None)
+@given(devices=any_devices, seed=any_seed)
+def test_readahead_matches_the_reference(devices, seed):
+    rng = np.random.default_rng(seed)
+    trace = with_room_to_prefetch(trace_with_scans(120, rng))
+    system = Storage(mode="migration", devices=devices, shares=(0.4,) * devices.count(",")).system
+    simulation = Simulation(trace, system)
+    twin = SlowMigration(slow_twin(trace, system), heat_settings_of(system), simulation.compiled_system.wear_us)
+
+    simulation.run(HeatReplayer(trace, system, BY_READAHEAD, is_guarded=False))
+    twin.serve_until_choice()
+    while not twin.is_over:
+        twin.step(*(twin.readahead_action() or (STOP_SLOT, twin.slowest)))
+
     assert_same_devices(simulation.state, twin.storage)
 
 
@@ -262,6 +289,20 @@ def test_the_reserve_grows_with_the_bursts():
 
     assert free_fraction(gap_us=5000) < 0.1
     assert free_fraction(gap_us=20) > 0.8
+
+
+def test_in_migration_a_scan_leaves_room_for_the_next_burst_of_writes():
+    """Four rounds of a slow scan and a burst. No page is used twice."""
+    gaps_us = np.tile([10**6, *[5000] * 1499, 10**6, *[50] * 124], 4)
+    is_write = np.tile(np.arange(1625) >= 1500, 4)
+    window = replay_of(trace_of(16 * np.arange(6500), np.full(6500, 16), is_write, np.cumsum(gaps_us)))
+
+    def cost(name, **params):
+        problem = Storage(mode="migration", devices="H,L_SSD", **params)
+        return replay_policy(name, problem).simulate(problem, window).metrics["objective"]
+
+    assert cost("heat") < 1.1 * cost("no_prefetch")
+    assert cost("heat", burst_reserve=Storage(mode="placement").burst_reserve) > 1.5 * cost("heat")
 
 
 def test_an_assumed_clock_shows_in_the_name_and_leaves_a_real_one_alone():
