@@ -73,7 +73,7 @@ from allocenv.problems.storage.simulator.heat_settings import heat_settings_of, 
 from allocenv.problems.storage.simulator.metrics import N_LEVELS, N_SEGMENTS, latency_curve, measured_metrics
 from allocenv.problems.storage.simulator.prefetch import N_CANDIDATES, CandidateExtents, with_room_to_prefetch
 from allocenv.problems.storage.simulator.state import empty_state, reset_state
-from allocenv.problems.storage.simulator.system import CompiledSystem, System, parse_capacities
+from allocenv.problems.storage.simulator.system import DEFAULT_BURST_RESERVE, CompiledSystem, System, parse_capacities
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.errors import UserError
 from allocenv.utils.files.names import data_name, distinct_names
@@ -220,6 +220,8 @@ class Storage(Problem[BatchState, Window]):
         parse_settings(self.heat_settings)
         if self.mode == "migration" and self.loop != "open":
             raise UserError(f"Expected loop=open for mode `{self.mode}`: in a closed loop, idle time is unknown.")
+        if self.loop != "open" and self.burst_reserve != DEFAULT_BURST_RESERVE:
+            raise UserError(f"Expected loop=open for burst_reserve={self.burst_reserve}: room is freed in idle time.")
 
     @classmethod
     def on(cls, *windows: Window, **params: Any) -> "Storage":

@@ -60,6 +60,12 @@ def test_invalid_settings_are_refused(text, message):
         Storage(heat_settings=text)
 
 
+@pytest.mark.parametrize(("reserve", "message"), [(1.0, "loop=open"), (-1.0, "at least 0")])
+def test_a_reserve_that_cannot_be_kept_is_refused(reserve, message):
+    with pytest.raises(UserError, match=message):
+        Storage(burst_reserve=reserve)
+
+
 def test_the_settings_hold_in_the_environment_and_for_tuned_heat_but_not_for_heat(window):
     (through_actions,) = rollout(problem_on(window, CHANGES), [window], heat_policy)
 
