@@ -26,9 +26,12 @@ def write_workstation(path="trace.csv", seed=0, n_requests=N_REQUESTS):
     return path
 
 
-def planned_settings(data, problem=MIGRATION, **overrides):
-    config = adapt(ConfigLayers.read(problem, DEVICES | overrides), data, planners_params).config
-    return config.params.get("heat_settings")
+def planned(problem, data, **overrides):
+    return adapt(ConfigLayers.read(problem, DEVICES | overrides), data, planners_params)
+
+
+def planned_settings(data, **overrides):
+    return planned(MIGRATION, data, **overrides).config.params.get("heat_settings")
 
 
 def objective(results, method):
@@ -51,7 +54,7 @@ def test_the_settings_depend_only_on_the_training_half():
 def test_nothing_is_tuned_in_placement_on_a_short_trace_or_against_the_users_settings():
     data = write_workstation()
 
-    assert planned_settings(data, problem="storage") is None
+    assert "heat" not in " ".join(planned("storage", data).notes)
     assert planned_settings(write_workstation("short.csv", n_requests=1_000)) is None
     assert planned_settings(data, heat_settings="bias=-1") == "bias=-1"
     assert planned_settings(data, heat_settings="") == ""
