@@ -42,6 +42,7 @@ from allocenv.problems.storage.episode import (
     slow_only_latency_us,
 )
 from allocenv.problems.storage.instances.sets import (
+    HOSTING,
     INSTANCE_SETS,
     REAL_SETS,
     FirstHalves,
@@ -49,6 +50,7 @@ from allocenv.problems.storage.instances.sets import (
     SyntheticMix,
     Window,
     WindowSource,
+    hosting_replays,
     real_replays,
     replay_of,
     windows_overlap,
@@ -67,10 +69,11 @@ from allocenv.problems.storage.reward.reward import GAIN, REWARDS
 from allocenv.problems.storage.simulator.devices import find_devices, idle_latency_us, validate_order
 from allocenv.problems.storage.simulator.guard import allocate_guard
 from allocenv.problems.storage.simulator.heat import EvictionPrices
+from allocenv.problems.storage.simulator.heat_settings import heat_settings_of, parse_settings
 from allocenv.problems.storage.simulator.metrics import N_LEVELS, N_SEGMENTS, latency_curve, measured_metrics
 from allocenv.problems.storage.simulator.prefetch import N_CANDIDATES, CandidateExtents, with_room_to_prefetch
 from allocenv.problems.storage.simulator.state import empty_state, reset_state
-from allocenv.problems.storage.simulator.system import CompiledSystem, System, parse_capacities
+from allocenv.problems.storage.simulator.system import DEFAULT_BURST_RESERVE, CompiledSystem, System, parse_capacities
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.errors import UserError
 from allocenv.utils.files.names import data_name, distinct_names
@@ -101,7 +104,7 @@ class Storage(Problem[BatchState, Window]):
         pages move up. For a read, the last device leaves them where they are. The heuristic `heat` chooses the pages
         that make room. An illegal action serves nothing, takes a step and is penalised.
 
-        In mode `migration` (`allocenv/StorageMigration-v4`), the agent acts while the devices are idle. It chooses an
+        In mode `migration` (`allocenv/StorageMigration-v5`), the agent acts while the devices are idle. It chooses an
         extent that the last read suggests, and a faster device to promote it to. The last slot stops.
 
     Observation: the slot is the next request, with the earlier uses of its pages, and bins are the devices, fastest
@@ -130,6 +133,12 @@ class Storage(Problem[BatchState, Window]):
             is `closed` in mode `placement`. Mode `migration` needs `open`.
         wear_price: the cost of writing to the fastest device, in microseconds per KiB. The default is 0 in mode
             `placement`, and 2 otherwise.
+        burst_reserve: the fraction of the largest burst of writes so far for which `heat` keeps room free. It needs
+            the idle time of an open loop. The default is 0.32 in mode `placement`, and 1 otherwise.
+        heat_settings: changes to the other settings of `heat`, such as `min_reserve=0.1,bias=-1.5`; see
+            `heat_settings.py`. In mode `migration`, `train --input` tunes them unless you set them. They make the
+            baseline `tuned_heat`, and hold wherever another heuristic or an oracle leaves decisions to `heat`. An
+            agent keeps those with which it was trained.
         guard: whether replays stop an agent from being more than 2% slower than the slowest device alone; see
             `guard.py`. Training windows are never guarded, so that an agent sees what its mistakes cost.
         reward: `gain` is what a decision will gain on the later requests of the trace, so that each decision stands
@@ -161,7 +170,7 @@ class Storage(Problem[BatchState, Window]):
     sampling_params = ("source",)
     generator_params = ("format", "columns", "skip_bad", "sort")
     scratch_fields = ("model.noise",)
-    interface_params = ("mode",)
+    interface_params = ("mode", "heat_settings")
 
     mode: str = "placement"
     source: UserSource[Trace | Window] | Trace | WindowSource | None = None
@@ -170,6 +179,8 @@ class Storage(Problem[BatchState, Window]):
     accounting: str | None = None
     loop: str | None = None
     wear_price: float | None = None
+    burst_reserve: float | None = None
+    heat_settings: str = ""
     guard: bool = True
     reward: str = GAIN
     episode: int = 6000
@@ -206,8 +217,11 @@ class Storage(Problem[BatchState, Window]):
 
         for system in self.systems:  # building them validates the remaining parameters
             validate_order(system.devices)
+        parse_settings(self.heat_settings)
         if self.mode == "migration" and self.loop != "open":
             raise UserError(f"Expected loop=open for mode `{self.mode}`: in a closed loop, idle time is unknown.")
+        if self.loop != "open" and self.burst_reserve != DEFAULT_BURST_RESERVE:
+            raise UserError(f"Expected loop=open for burst_reserve={self.burst_reserve}: room is freed in idle time.")
 
     @classmethod
     def on(cls, *windows: Window, **params: Any) -> "Storage":
@@ -222,7 +236,13 @@ class Storage(Problem[BatchState, Window]):
             shares = parse_capacities(str(shares), "shares")
 
         return System.from_names(
-            self.devices, shares, accounting=self.accounting, loop=self.loop, wear_price=self.wear_price
+            self.devices,
+            shares,
+            accounting=self.accounting,
+            loop=self.loop,
+            wear_price=self.wear_price,
+            burst_reserve=self.burst_reserve,
+            heat_settings=self.heat_settings,
         )
 
     @cached_property
@@ -549,6 +569,8 @@ class Storage(Problem[BatchState, Window]):
     def _replays_of(self, set_name: str) -> Iterable[Window]:
         if set_name in REAL_SETS:
             return map(self._as_read, real_replays(set_name))
+        if set_name == HOSTING:
+            return map(self._as_read, hosting_replays())
         if set_name in REAL_TRACES:
             return map(replay_of, self._read(set_name))
         return map(replay_of, self.windows.test_traces())
@@ -589,7 +611,8 @@ class Storage(Problem[BatchState, Window]):
             fast_only_us=idle_latency_us(trace.requests, compiled_system.timing, device=0),
             horizon=horizon,
         )
-        return Setup(trace, system, compiled_system, params, MODES[self.mode].tables(trace, compiled_system, horizon))
+        tables = MODES[self.mode].tables(trace, compiled_system, heat_settings_of(system), horizon)
+        return Setup(trace, system, compiled_system, params, tables)
 
     def _allocate(self, n_rows: int, n_pages: int) -> BatchState:
         sizes = self.sizes

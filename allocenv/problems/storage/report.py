@@ -3,6 +3,7 @@
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
+from statistics import fmean
 from typing import Any
 
 import numpy as np
@@ -17,7 +18,7 @@ from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.devices import DEVICES
 from allocenv.problems.storage.simulator.metrics import LATENCY_CURVE, latency_curve
 from allocenv.problems.storage.simulator.simulation import MIN_RELIABLE_REQUESTS
-from allocenv.problems.storage.solvers.registry import linear_weights_for
+from allocenv.problems.storage.solvers.registry import TUNED_HEAT, linear_weights_for
 
 MAX_LOAD = 1.05  # slightly above 1, to allow for work that is still queued at the end
 
@@ -27,9 +28,18 @@ QUEUED_IOS = 10
 
 ALWAYS_PLOTTED = ("slow_only",)
 GUARD_SENTENCE = "A guard steps in if an agent does worse than the slow device alone (guard=true)."
+TUNED_SENTENCE = "The row heat keeps its default settings, and each agent those with which it was trained."
 
 
 def baselines(problem: Storage) -> Baselines:
+    """Return the main baselines. With `heat_settings`, the tuned rule takes the lead among the usual ones."""
+    usual = _usual_baselines(problem)
+    if not problem.heat_settings:
+        return usual
+    return usual._replace(rule=TUNED_HEAT, second_rule="heat", rivals=(usual.rule, *usual.rivals))
+
+
+def _usual_baselines(problem: Storage) -> Baselines:
     """Return the main baselines of the problem's mode. Its oracle has the agent's own actions."""
     if problem.mode == "migration":
         rule = "linear" if linear_weights_for(problem) else "heat"
@@ -39,7 +49,7 @@ def baselines(problem: Storage) -> Baselines:
             search="oracle_prefetch",
             pretrained="migration",
             second_rule="heat",
-            rivals=("frequency",),
+            rivals=("readahead", "frequency"),
         )
     return Baselines(
         naive="slow_only",
@@ -79,8 +89,13 @@ def table(problem: Storage, windows: Mapping[str, Window], rows: Sequence[Row]) 
             f"{system.description}. {system.assumptions} "
             "Relative latency is 1 for a fast device of unlimited size, and excludes the policy's own computing time."
             + (f" {GUARD_SENTENCE}" if problem.guard else "")
+            + (f" {TUNED_SENTENCE}" if problem.heat_settings else "")
         ),
-        notes=[*_trace_notes(problem, windows), *(_overload_notes(rows) or _burst_notes(problem, rows))],
+        notes=[
+            *_trace_notes(problem, windows),
+            *(_overload_notes(rows) or _burst_notes(problem, rows)),
+            *_tuning_notes(rows),
+        ],
     )
 
 
@@ -172,6 +187,18 @@ def _burst_notes(problem: Storage, rows: Sequence[Row]) -> list[str]:
         f"Caution: on {worst.instance}, a request takes {seconds:.1f} s on average under {worst.method}, which "
         "suggests that bursts overload a device." + _about_others({row.instance for row in queued})
     ]
+
+
+def _tuning_notes(rows: Sequence[Row]) -> list[str]:
+    """Return a note on the best heuristic that only chooses what to prefetch, if it is ahead of `tuned_heat`."""
+    methods = [name for name in (TUNED_HEAT, "no_prefetch", "readahead", "linear") if name in methods_of(rows)]
+    if TUNED_HEAT not in methods:
+        return []
+
+    best = min(methods, key=lambda name: fmean(row.objective for row in rows if row.method == name))
+    if best == TUNED_HEAT:
+        return []
+    return [f"Caution: {best} leaves placement to {TUNED_HEAT} here, so its result needs the same heat_settings."]
 
 
 def _about_others(labels: Collection[str]) -> str:

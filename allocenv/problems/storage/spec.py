@@ -2,7 +2,7 @@
 
 from allocenv.core.instances import origin
 from allocenv.core.spec import ProblemSpec
-from allocenv.problems.storage.instances.sets import INSTANCE_SET_PARAMS, INSTANCE_SETS, REAL_SETS, VERSION
+from allocenv.problems.storage.instances.sets import HOSTING, INSTANCE_SET_PARAMS, INSTANCE_SETS, REAL_SETS, VERSION
 from allocenv.problems.storage.instances.sources import REAL_TRACES, known_traces
 from allocenv.problems.storage.own_data import OWN_DATA
 from allocenv.problems.storage.problem import Storage
@@ -10,7 +10,7 @@ from allocenv.problems.storage.report import REPORT
 from allocenv.problems.storage.reward.reward import SAVING
 from allocenv.problems.storage.simulator.devices import DEVICES, Device
 from allocenv.problems.storage.solvers.online import ONLINE_LEARNERS
-from allocenv.problems.storage.solvers.registry import DESCRIPTIONS, OPEN_LOOP_POLICIES, solvers_for
+from allocenv.problems.storage.solvers.registry import DESCRIPTIONS, OPEN_LOOP_POLICIES, TUNED_HEAT, solvers_for
 
 MIN_DISCOUNT_FOR_SAVING = 0.5
 
@@ -33,7 +33,7 @@ def training_advice(problem: Storage, agent: str, discount: float) -> str:
 #: The tables that `allocenv list storage --details` prints.
 CATALOGUE = {
     "Further environments": {
-        "allocenv/StorageMigration-v4": "mode `migration`: choose the extents to promote while the devices are idle",
+        "allocenv/StorageMigration-v5": "mode `migration`: choose the extents to promote while the devices are idle",
         "allocenv.wrappers.multi_agent.MultiAgentEnv": (
             "PettingZoo: one agent places requests, and another prefetches, in turn; its docstring has an example"
         ),
@@ -47,13 +47,13 @@ SPEC = ProblemSpec(
     solvers=solvers_for,
     solver_descriptions=DESCRIPTIONS,
     solver_requirements={name: {"loop": "open"} for name in OPEN_LOOP_POLICIES}
-    | {"linear": {"mode": "migration", "devices": "H,L_SSD"}},
+    | {"linear": {"mode": "migration", "devices": "H,L_SSD"}, TUNED_HEAT: {"heat_settings": "NAME=VALUE,..."}},
     online_learners=ONLINE_LEARNERS,
     instance_sets=INSTANCE_SETS,
     instance_set_params=INSTANCE_SET_PARAMS,
     instance_set_version=VERSION,
     n_validation_instances=21,  # seven of each generator; the score on one trace ranges from 0.7 to 1.7
-    origins=dict.fromkeys([*REAL_SETS, *REAL_TRACES], origin.REAL),
+    origins=dict.fromkeys([*REAL_SETS, HOSTING, *REAL_TRACES], origin.REAL),
     catalogue=CATALOGUE,
     own_data=OWN_DATA,
     training_advice=training_advice,

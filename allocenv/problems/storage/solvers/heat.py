@@ -4,10 +4,14 @@ The rule prefetches an extent if the time that a read of it would save, times th
 the wear, the price of the room, and the expected delay of other requests. The probability is a logistic function: for
 a neighbour of the read, of the sequential streak, the distance and the extent's heat; for a successor, of how often it
 has repeated.
+
+`readahead` is the textbook prefetcher of operating systems. It fetches one extent after a read that continues another,
+and doubles that window with each further sequential read. It ignores what a fetch costs.
+
+Source: Wu et al., "Linux readahead: less tricks for more", Linux Symposium 2007.
 """
 
 import math
-from typing import NamedTuple
 
 from allocenv.core import Array
 from allocenv.core.arrays import allocate_arrays
@@ -20,17 +24,22 @@ from allocenv.problems.storage.simulator.devices import READ
 from allocenv.problems.storage.simulator.guard import Guard, allocate_guard, follow_simulation
 from allocenv.problems.storage.simulator.heat import (
     EvictionPrices,
-    HeatSettings,
     choose_target,
     demote_while_idle,
     room_price_us,
     serve_and_evict,
-    tuned_settings,
+)
+from allocenv.problems.storage.simulator.heat_settings import (
+    HeatSettings,
+    PrefetchSettings,
+    heat_settings_of,
+    prefetch_settings_of,
 )
 from allocenv.problems.storage.simulator.history import TIME_CONSTANTS, History, heat_at, history_of
 from allocenv.problems.storage.simulator.prefetch import (
     BEHIND,
     FIRST_SUCCESSOR,
+    N_AHEAD,
     N_CANDIDATES,
     CandidateExtents,
     list_candidates,
@@ -43,37 +52,7 @@ from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import CompiledSystem, System
 from allocenv.problems.storage.simulator.trace import Requests, Trace
-from allocenv.problems.storage.solvers.choosers import AT_RANDOM, BY_RULE, IN_HINDSIGHT, NOT_AT_ALL
-
-
-class PrefetchSettings(NamedTuple):
-    """The terms of the log-odds that an extent will be read. Each weight multiplies a log2(1 + x)."""
-
-    bias: float  # of a neighbour
-    behind_bias: float  # added for the one before the read
-    streak_weight: float  # x: the sequential reads that have led up to the read
-    distance_weight: float  # x: the pages from the read to the extent's far end, in units of the read
-    heat_weight: float  # x: four times the extent's slowest access count
-
-    successor_bias: float
-    rank_bias: float  # added for the second successor
-    repeat_weight: float  # x: how often in a row it has repeated
-
-    reads_per_hit: float  # the number of reads that an extent serves if it is read at all
-
-
-#: `python -m benchmarks.tuning.heat` tunes them on the first halves of traces.
-PREFETCH_SETTINGS = PrefetchSettings(
-    bias=-2.01,
-    behind_bias=0.75,
-    streak_weight=0.872,
-    distance_weight=-0.825,
-    heat_weight=0.32,
-    successor_bias=0.95,
-    rank_bias=-1.4,
-    repeat_weight=1.81,
-    reads_per_hit=1.44,
-)
+from allocenv.problems.storage.solvers.choosers import AT_RANDOM, BY_READAHEAD, BY_RULE, IN_HINDSIGHT, NOT_AT_ALL
 
 RATE_WINDOW = 32  # the requests from which the rule estimates the rate of arrivals
 
@@ -101,8 +80,8 @@ class HeatReplayer:
         if self.chooser != NOT_AT_ALL and trace.original_footprint is None:
             raise ValueError("Expected a trace from `with_room_to_prefetch`; otherwise prefetching sees the future.")
 
-        self.settings = tuned_settings(compiled_system)
-        self.prefetch_settings = PREFETCH_SETTINGS
+        self.settings = heat_settings_of(system)
+        self.prefetch_settings = prefetch_settings_of(system)
         self._history = history_of(trace.requests, compiled_system)
         self._index = index_accesses(trace) if chooser == IN_HINDSIGHT else NO_INDEX
 
@@ -156,6 +135,8 @@ def _replay(
                 )
             elif chooser == AT_RANDOM:
                 slot, device = _choose_at_random(system, state, candidates, rng)
+            elif chooser == BY_READAHEAD:
+                slot, device = _choose_by_readahead(system, history, state, candidates, 0)
             else:
                 slot, device = _choose_by_rule(
                     requests, system, history, settings, prefetch_settings, state, prices, candidates, 0
@@ -247,6 +228,23 @@ def _log_odds(
     heat = heat_at(history, last_use, read, len(TIME_CONSTANTS) - 1)
     log_odds += settings.distance_weight * math.log2(1.0 + distance / requests.n_pages[read])
     return log_odds + settings.heat_weight * math.log2(1.0 + 4.0 * heat)
+
+
+@kernel
+def _choose_by_readahead(
+    system: CompiledSystem, history: History, state: State, candidates: CandidateExtents, row: int
+) -> tuple[int, int]:
+    """Return the nearest extent of the readahead window that can go to the fastest device, or else the stop."""
+    streak = history.streak[state.next_request[row] - 1]
+
+    n_extents = 0
+    if streak > 0:
+        n_extents = min(1 << min(streak - 1, N_AHEAD), N_AHEAD)  # a long streak would overflow the shift
+
+    for slot in range(n_extents):
+        if pages_to_promote(system, state, candidates, row, slot, 0) > 0:
+            return slot, 0
+    return STOP_SLOT, system.capacity.size - 1
 
 
 @kernel
