@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from allocenv.datasets.converters import aircraft, bin_packing, budget, common, storage, task, voting
+from allocenv.datasets.converters import aircraft, bin_packing, budget, common, dispatch, storage, task, voting
 
 
 class Repository(NamedTuple):
@@ -281,6 +281,26 @@ DATASETS: dict[str, Dataset] = {
         files=("task/aircraft_disassembly.json.gz",),
         content_sha256="a268f8a8726b97f9297819f7d374ae2ff3aa1ccf0c68a39c0341a1574cf47a1e",
         convert=aircraft.projects,
+    ),
+    "san_francisco": Dataset(
+        problem="task",
+        description="12 days of San Francisco's fire and ambulance calls, with a simulated fleet",
+        licence="PDDL-1.0 for the calls; none stated for the list of fire stations, of which only positions are kept",
+        cite="City and County of San Francisco, Fire Department Calls for Service, DataSF nuek-vuh3",
+        repository="usf-cs360-spring2020/homework4-BettyRain",
+        commit="27187b273fd9db0dc331f3b9f99968e57ca3fced",
+        originals=("data/april_data.csv",),
+        other_sources=(
+            Repository(
+                repository="mjgood4/firstrespondersites",
+                commit="5f7dac10ae98f21e16040bf23e0ffcd77dbe7a79",
+                originals=("visualization/data/current_fire_stations.geojson",),
+            ),
+        ),
+        sha256="b0a098e09594818aceb9d0c0c7892219703d792569a30bed442bc7f437fd7c2c",
+        files=tuple(f"task/san_francisco/{day}.json" for day in dispatch.DAYS),
+        content_sha256="24b601edf1ae2fcf8dd8987aa8e14df20be2ecfdfdf2972399e943d153362136",
+        convert=dispatch.san_francisco_days,
     ),
     "taskalloc": Dataset(
         problem="task",

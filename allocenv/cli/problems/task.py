@@ -8,12 +8,10 @@ import typer
 
 from allocenv.utils.files.io import write_atomically
 
-DEFAULT_PRESET = "rbf"
-
 
 def generate_command(
     out: Annotated[Path, typer.Option(help="Output file, in JSON.")],
-    preset: Annotated[str, typer.Option(help="Kind of mission: rbf, material, electric or almighty.")] = DEFAULT_PRESET,
+    preset: Annotated[str, typer.Option(help="Kind of mission: rbf, material, electric or almighty.")] = "rbf",
     entities: Annotated[int | None, typer.Option(min=1, help="Number of entities (default: the preset's).")] = None,
     tasks: Annotated[int | None, typer.Option(min=1, help="Number of tasks (default: the preset's).")] = None,
     seed: Annotated[int, typer.Option(min=0, help="Random seed.")] = 0,
@@ -24,10 +22,7 @@ def generate_command(
 
     problem = TaskAllocation(preset=preset, n_entities=entities, n_tasks=tasks)
     mission = problem.sample_instance(np.random.default_rng(seed))
-    write_atomically(out, instance_json(mission))
+    write_atomically(out, instance_json(mission, preset))
 
     typer.echo(f"Written: {out} ({mission.n_entities} entities, {mission.n_tasks} tasks)")
-    if preset != DEFAULT_PRESET:
-        typer.echo(
-            f"The file holds no dynamics, such as the decay of values: use it with the parameter preset={preset}."
-        )
+    typer.echo(f'It names the preset {preset}. For a day of your own, delete "preset" and "slots" to get plain rules.')

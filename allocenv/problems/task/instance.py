@@ -9,12 +9,14 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
+from allocenv.problems.task.params import Rules
 from allocenv.utils.errors import InputError
 
 NO_OWNER = -1
 MAX_AMOUNT = 10**8  # the largest ability amount; keeps fleet totals well within an int32
 MAX_NUMBER = 1e9  # the largest cost, value, time or coordinate
 MAX_SLOTS = 10_000
+NO_RULES = Rules()
 
 
 @dataclass(frozen=True, eq=False)
@@ -40,6 +42,12 @@ class TaskInstance:
     owner: IntArray  # [Q]  the entity that cannot serve while the task is open, or NO_OWNER
     entity_names: tuple[str, ...] = ()
     task_names: tuple[str, ...] = ()
+    rules: Rules = NO_RULES  # those of its file, which always include a preset; the problem's parameters override them
+    assumptions: tuple[str, ...] = ()  # what its file has left open, as clauses for the user
+
+    @property
+    def is_from_file(self) -> bool:
+        return self.rules.preset is not None
 
     @property
     def n_entities(self) -> int:

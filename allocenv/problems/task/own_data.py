@@ -1,17 +1,29 @@
-"""How a run recognises the task files that it was trained on."""
+"""How `train --input` divides task files, and how a run recognises those that it was trained on."""
 
 from dataclasses import replace
 
 import numpy as np
 
-from allocenv.core.instances.own_data import OwnData
-from allocenv.problems.task.instance import TaskInstance
+from allocenv.core.instances.own_data import DataSplit, OwnData, split_folder
+from allocenv.problems.task.instance import NO_RULES, TaskInstance
+from allocenv.problems.task.problem import TaskAllocation
+from allocenv.problems.task.report import describe_rules
 from allocenv.utils.hashing import fingerprint
 
 
+def split(problem: TaskAllocation) -> DataSplit:
+    """Divide the files. Under the plain rules, training plays them whole, whatever limit suits generated episodes."""
+    files = split_folder(problem)
+    if not problem.is_plain:
+        return files
+
+    note = " ".join([files.note, *describe_rules(problem, problem.file_instances)])
+    return files._replace(settings={**files.settings, "train_params.step_limit": problem.max_steps}, note=note.strip())
+
+
 def checksums(instance: TaskInstance) -> list[str]:
-    """Return the checksum of an instance without its name, which may be that of its file."""
-    return [fingerprint(replace(instance, name=""))]
+    """Return the checksum of an instance's entities and tasks. Its name may be its file's, and its rules may be set."""
+    return [fingerprint(replace(instance, name="", slots=0, rules=NO_RULES, assumptions=()))]
 
 
 def tasks_of(instance: TaskInstance) -> list[list[float]]:
@@ -20,4 +32,4 @@ def tasks_of(instance: TaskInstance) -> list[list[float]]:
     return rows
 
 
-OWN_DATA = OwnData(checksums=checksums, parts=tasks_of, parts_name="tasks")
+OWN_DATA = OwnData(split=split, checksums=checksums, parts=tasks_of, parts_name="tasks")

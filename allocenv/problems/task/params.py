@@ -31,9 +31,23 @@ class Params(NamedTuple):
     metric: int = NO_TRAVEL
     speed: float = 1.0
     step_function: int = EVENT_DRIVEN
+    is_plain: bool = False  # `grace` counts from a task's arrival, and teams are built to save value from decay
 
 
-# The constants come from arXiv 2407.00496.
+class Rules(NamedTuple):
+    """The choices that a file or the problem's parameters can make. None leaves one open."""
+
+    preset: str | None = None
+    horizon: float | None = None
+    speed: float | None = None
+    decay: float | None = None
+
+
+DEFAULT_PRESET = "rbf"  # for generated instances
+PLAIN = "plain"  # for a file that names no preset
+PARAMETER_RANGES = {"horizon": (1e-6, 1e9), "speed": (1e-12, 1e9), "decay": (1e-6, 1.0), "grace": (0.0, 1e9)}
+
+# Apart from the plain rules, the constants come from arXiv 2407.00496.
 PRESET_PARAMS: dict[str, Params] = {
     "rbf": Params(
         horizon=100.0, refill_interval=5.0, period=1.0, decay=0.99, grace=10.0, decay_needs=True, metric=MANHATTAN
@@ -43,6 +57,7 @@ PRESET_PARAMS: dict[str, Params] = {
     "material": Params(horizon=150.0, refill_interval=5.0, period=5.0, grace=15.0, metric=CHEBYSHEV),
     "electric": Params(horizon=100.0, refill_interval=5.0, period=1.0, decay=0.9, grace=10.0, decay_needs=True),
     "almighty": Params(horizon=1.0),
+    PLAIN: Params(metric=MANHATTAN, is_plain=True),
 }
 MODES = ("fixed", "paper")
 PAPER_STEP_FUNCTIONS = {"rbf": PAPER_GRID, "material": PAPER_GRID, "electric": PAPER_ELECTRIC, "almighty": EVENT_DRIVEN}
@@ -62,19 +77,40 @@ def preset_params(preset: str, mode: str) -> Params:
     if mode == "fixed":
         return PRESET_PARAMS[preset]
 
+    if preset == PLAIN:
+        raise UserError(f"Expected one of the paper's presets with mode='paper', got {preset!r}.")
+
     # The published controller acts at every step.
     return PRESET_PARAMS[preset]._replace(step_function=PAPER_STEP_FUNCTIONS[preset], period=1.0)
 
 
+def with_rules(params: Params, rules: Rules) -> Params:
+    """Return the constants with the horizon, the speed and the decay that the rules state.
+
+    Raises:
+        UserError: the rules state a speed, but nothing travels.
+    """
+    if rules.speed is not None and params.metric == NO_TRAVEL:
+        raise UserError(f"speed={rules.speed:g} has no effect, since nothing travels in this preset. Leave it out.")
+
+    return params._replace(
+        horizon=float(rules.horizon or params.horizon),
+        speed=float(rules.speed or params.speed),
+        decay=float(rules.decay or params.decay),
+    )
+
+
+def distances(metric: int, offsets: Array) -> Array:
+    """Return the lengths [...] of position offsets [..., 2]. Kernels use `model.distance`."""
+    if metric == NO_TRAVEL:
+        return np.zeros(offsets.shape[:-1])
+    if metric == MANHATTAN:
+        return np.asarray(np.abs(offsets).sum(axis=-1))
+    if metric == CHEBYSHEV:
+        return np.asarray(np.abs(offsets).max(axis=-1))
+    return np.asarray(np.sqrt((offsets**2).sum(axis=-1)))
+
+
 def travel_times(params: Params, offsets: Array) -> Array:
     """Return the travel times [...] for position offsets [..., 2]. Kernels use `model.travel_time`."""
-    if params.metric == NO_TRAVEL:
-        return np.zeros(offsets.shape[:-1])
-
-    if params.metric == MANHATTAN:
-        distances = np.abs(offsets).sum(axis=-1)
-    elif params.metric == CHEBYSHEV:
-        distances = np.abs(offsets).max(axis=-1)
-    else:
-        distances = np.sqrt((offsets**2).sum(axis=-1))
-    return np.asarray(distances / params.speed)
+    return np.asarray(distances(params.metric, offsets) / params.speed)

@@ -16,9 +16,9 @@ from allocenv.jit.indices import as_index
 from allocenv.problems.task.model import advance, commit, value_at
 from allocenv.problems.task.params import Params
 from allocenv.problems.task.reward import end_team_step, forecast, team_reward
-from allocenv.problems.task.state import NO_BIN, OPEN, Shape, State
+from allocenv.problems.task.state import NO_BIN, OPEN, Shape, State, row_params
 from allocenv.problems.task.teams.features import N_FEATURES
-from allocenv.problems.task.teams.prices import round_prices
+from allocenv.problems.task.teams.prices import plain_prices, round_prices
 from allocenv.problems.task.teams.rounds import begin_round, prepare_team, reserve_team
 from allocenv.problems.task.teams.scratch import Scratch
 from allocenv.problems.task.teams.simplex import Workspace
@@ -62,6 +62,8 @@ def propose(
     any_proposed = False
     for task_bin in range(proposals.is_legal.shape[1]):
         is_undecided = task_bin < state.n_bins[row] and not scratch.is_decided[row, task_bin] and not state.is_over[row]
+        if is_undecided and params.is_plain:
+            prices = plain_prices(params, state, row, task_bin)
         is_proposed = is_undecided and prepare_team(params, state, lp, scratch, row, task_bin, prices)
         any_proposed = any_proposed or is_proposed
 
@@ -74,7 +76,7 @@ def propose(
 
 @kernel
 def step(
-    params: Params,
+    shared: Params,
     state: State,
     lp: Workspace,
     scratch: Scratch,
@@ -88,6 +90,7 @@ def step(
     """Apply one action in each row, then advance time until a team can be proposed. See `Problem.step`."""
     wait = proposals.is_legal.shape[1]
     for row in range(lo, hi):
+        params = row_params(shared, state, row)
         task_bin = as_index(actions[row, 0])
         is_legal = actions[row, 1] == task_bin and (
             task_bin == wait or (0 <= task_bin < wait and proposals.is_legal[row, task_bin])

@@ -10,7 +10,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import ResourceState, clear, empty_resource_state
-from allocenv.jit import by_address
+from allocenv.jit import by_address, kernel
 from allocenv.problems.task.instance import NO_OWNER, TaskInstance, find_impossible_tasks
 from allocenv.problems.task.params import Params
 
@@ -59,7 +59,7 @@ class State(NamedTuple):
     done_at: Annotated[Array, "B Q"]  # when the task was done; NEVER until then
 
     # The inputs of `reward.forecast`; 0 with `action="entity"`, which does not use it
-    task_bound: Annotated[Array, "B Q"]  # the most that each task can earn before it decays
+    task_bound: Annotated[Array, "B Q"]  # the most that each task can earn if it does not wait
     service_time: Annotated[Array, "B"]  # how long a task typically occupies its bin
 
     # Finished work, for pictures only
@@ -86,8 +86,12 @@ class State(NamedTuple):
     n_bins: Annotated[LongArray, "B"]
     n_tasks: Annotated[LongArray, "B"]
     n_abilities: Annotated[LongArray, "B"]
+    horizon: Annotated[Array, "B"]  # each file may have its own horizon, speed and decay; see `row_params`
+    speed: Annotated[Array, "B"]
+    decay: Annotated[Array, "B"]
     next_task: Annotated[LongArray, "B"]  # the first task that has not been opened
     n_done: Annotated[LongArray, "B"]
+    n_opened_late: Annotated[LongArray, "B"]  # the tasks that were opened after their arrival
     now: Annotated[Array, "B"]
     net_value: Annotated[Array, "B"]  # value minus cost earned so far
     earned_value: Annotated[Array, "B"]  # value earned so far
@@ -108,6 +112,36 @@ def empty_state(n_rows: int, shape: Shape) -> State:
         n_rows, items=shape.entities, bins=shape.bins, resources=shape.abilities, shapes=shape.entities, variants=1
     )
     return state._replace(alloc=alloc)
+
+
+@kernel
+def row_params(shared: Params, state: State, row: int) -> Params:
+    """Return the constants of one row: those that all rows share, with its own horizon, speed and decay."""
+    return Params(
+        horizon=state.horizon[row],
+        refill_interval=shared.refill_interval,
+        period=shared.period,
+        decay=state.decay[row],
+        grace=shared.grace,
+        decay_needs=shared.decay_needs,
+        metric=shared.metric,
+        speed=state.speed[row],
+        step_function=shared.step_function,
+        is_plain=shared.is_plain,
+    )
+
+
+def count_queued_tasks(state: State, row: int) -> int:
+    """Return the number of tasks that have had to wait for a bin, including those that still do."""
+    unopened_arrivals = state.task_arrival[row, state.next_task[row] : state.n_tasks[row]]
+    return int(state.n_opened_late[row] + (unopened_arrivals < state.now[row] - EPSILON).sum())
+
+
+def mean_response_time(state: State, row: int) -> float:
+    """Return the mean time from a task's arrival to the start of its work, over the finished tasks; 0 if none is."""
+    tasks = np.flatnonzero(state.done_at[row, : state.n_tasks[row]] < NEVER)
+    response_times = state.done_at[row, tasks] - state.task_work[row, tasks] - state.task_arrival[row, tasks]
+    return float(response_times.mean()) if len(tasks) else 0.0
 
 
 def count_impossible_tasks(state: State, row: int) -> int:
@@ -131,7 +165,12 @@ def start_episode(params: Params, state: State, row: int, instance: TaskInstance
     state.last_task[row] = NO_TASK
     state.last_origin[row] = 0.0
 
+    state.horizon[row] = params.horizon
+    state.speed[row] = params.speed
+    state.decay[row] = params.decay
+
     state.n_done[row] = 0
+    state.n_opened_late[row] = 0
     state.now[row] = 0.0
     state.net_value[row] = 0.0
     state.earned_value[row] = 0.0

@@ -44,7 +44,9 @@ MISSION_FIELDS = {
         parse_objective, "among plans that serve the most: `finish` early (default), or least `travel`"
     ),
     "carry": FieldSpec(parse_names, "fields of entities and tasks that are not constraints; only copied to plan.csv"),
-    "slots": FieldSpec(parse_count, "benchmarks only: how many tasks are open at once"),
+    "decay": FieldSpec(parse_amount, "problem `task` only: the share of its value that a task keeps per unit of time"),
+    "preset": FieldSpec(parse_text, "problem `task` only: the rules to play under; default `plain`"),
+    "slots": FieldSpec(parse_count, "problem `task` only: how many tasks are open at once"),
 }
 
 ENTITY_FIELDS = {

@@ -69,8 +69,8 @@ def to_routing_mission(file: MissionFile, horizon: float | None = None, speed: f
     entities = [file.entities[index] for index in order]
     tasks = file.tasks
     ability, need = _skill_matrices(file, entities)
-    if "slots" in settings:
-        notes.append("slots: not used; it applies only with --preset, and all tasks are planned at once")
+    if unused := [name for name in ("decay", "preset", "slots") if name in settings]:
+        notes.append(f"{', '.join(unused)}: not used, since all tasks are planned at once and keep their value")
 
     shifts = np.array([entity["available"] or ALL_DAY for entity in entities])
     shifts[:, 1] = np.minimum(shifts[:, 1], end_of_day)

@@ -11,6 +11,7 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.problems.task.instance import TaskInstance, build_instance
 from allocenv.problems.task.paper.published import almighty_instance
+from allocenv.problems.task.params import PLAIN
 from allocenv.problems.task.state import Shape
 
 # Statistics of RBF's entities and tasks. Material's tasks have the same needs. See the data file's README.
@@ -149,4 +150,5 @@ GENERATORS: dict[str, Callable[[np.random.Generator, Shape, Array], TaskInstance
     "material": material,
     "electric": electric,
     "almighty": almighty,
+    PLAIN: rbf,
 }

@@ -18,7 +18,7 @@ from allocenv.problems.task.members.state import Forming, finish_time, is_in_rea
 from allocenv.problems.task.model import advance, commit, is_free, travel_time, value_at
 from allocenv.problems.task.params import Params
 from allocenv.problems.task.reward import end_team_step, forecast, team_reward
-from allocenv.problems.task.state import CLOSED, NO_BIN, OPEN, State
+from allocenv.problems.task.state import CLOSED, NO_BIN, OPEN, State, row_params
 
 #: A team costs more than the fleet's price, which ignores that entities are whole and that each ability must be met.
 MARKUP = 1.1
@@ -41,10 +41,11 @@ def is_legal(params: Params, state: State, forming: Forming, row: int, task_bin:
 
 @kernel
 def placement_mask(
-    params: Params, state: State, forming: Forming, task_bins: IntArray, out: BoolArray, lo: int, hi: int
+    shared: Params, state: State, forming: Forming, task_bins: IntArray, out: BoolArray, lo: int, hi: int
 ) -> None:
     """Write the legal entities, [B, M + 1], for each row's chosen task bin, [B]."""
     for row in range(lo, hi):
+        params = row_params(shared, state, row)
         for entity in range(state.cost.shape[1] + 1):
             out[row, entity] = is_legal(params, state, forming, row, as_index(task_bins[row]), entity)
 
@@ -113,9 +114,10 @@ def _can_cover(params: Params, state: State, forming: Forming, row: int, task_bi
 
 
 @kernel
-def step(params: Params, state: State, forming: Forming, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
+def step(shared: Params, state: State, forming: Forming, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
     """Apply one action in each row, then advance time until there is something to decide. See `Problem.step`."""
     for row in range(lo, hi):
+        params = row_params(shared, state, row)
         task_bin = as_index(actions[row, 0])
         entity = as_index(actions[row, 1])
         is_allowed = is_legal(params, state, forming, row, task_bin, entity)

@@ -34,7 +34,7 @@ from allocenv.problems.task.observation.members import (
     prepare_members,
 )
 from allocenv.problems.task.params import Params
-from allocenv.problems.task.state import EMPTY, NO_BIN, State
+from allocenv.problems.task.state import EMPTY, NO_BIN, State, row_params
 
 _choice = FeatureTable(MEMBER_FEATURES)
 STARTS = _choice.add("is an action that starts a task")
@@ -55,9 +55,10 @@ ITS_TASK = SCHEMA.relation("its task")
 
 
 @kernel
-def write_graph(params: Params, state: State, forming: Forming, out: GraphWriter, lo: int, hi: int) -> None:
+def write_graph(shared: Params, state: State, forming: Forming, out: GraphWriter, lo: int, hi: int) -> None:
     """Describe the episodes of these rows; see `Problem.write_graph`."""
     for row in range(lo, hi):
+        params = row_params(shared, state, row)
         describe_episode(params, state, forming, row, out.context[row])
 
         is_forming = forming.task_bin[row] != NO_BIN

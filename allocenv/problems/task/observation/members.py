@@ -17,7 +17,7 @@ from allocenv.problems.task.members.partners import MAY_NOT_JOIN, NO_PARTNER, fi
 from allocenv.problems.task.members.state import Forming, lacking, lacking_size
 from allocenv.problems.task.model import is_free, service_cost, travel_time
 from allocenv.problems.task.params import Params
-from allocenv.problems.task.state import CLOSED, EMPTY, EPSILON, NO_BIN, OPEN, State
+from allocenv.problems.task.state import CLOSED, EMPTY, EPSILON, NO_BIN, OPEN, State, row_params
 from allocenv.problems.task.teams.building import refill_time
 from allocenv.problems.task.teams.scaling import TIME_UNIT, clip
 
@@ -87,10 +87,11 @@ FEATURE_NAMES = FeatureNames(
 
 
 @kernel
-def observe(params: Params, state: State, forming: Forming, out: Observation, lo: int, hi: int) -> None:
+def observe(shared: Params, state: State, forming: Forming, out: Observation, lo: int, hi: int) -> None:
     """Write the observation into `out`, which starts as `Observation.zeros`."""
     wait = state.phase.shape[1]
     for row in range(lo, hi):
+        params = row_params(shared, state, row)
         describe_episode(params, state, forming, row, out.context[row])
 
         next_finish = next_finish_time(state, row)
@@ -108,13 +109,14 @@ def observe(params: Params, state: State, forming: Forming, out: Observation, lo
 
 @kernel
 def placement_features(
-    params: Params, state: State, forming: Forming, task_bins: IntArray, out: FloatArray, lo: int, hi: int
+    shared: Params, state: State, forming: Forming, task_bins: IntArray, out: FloatArray, lo: int, hi: int
 ) -> None:
     """Describe the entities that may join the team of each row's chosen bin, [B, M + 1, P]."""
     for row in range(lo, hi):
         if forming.task_bin[row] == NO_BIN or task_bins[row] != forming.task_bin[row]:
             continue
 
+        params = row_params(shared, state, row)
         best_pair_cost = prepare_members(params, state, forming, row)
         for entity in range(state.n_entities[row]):
             if forming.pair_cost[row, entity] != MAY_NOT_JOIN:

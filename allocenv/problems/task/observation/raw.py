@@ -16,7 +16,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, FeatureNames, Observation
 from allocenv.core.resource_state import UNPLACED
-from allocenv.problems.task.params import CHEBYSHEV, EUCLIDEAN, MANHATTAN, Params
+from allocenv.problems.task.params import CHEBYSHEV, EUCLIDEAN, MANHATTAN
 from allocenv.problems.task.state import OPEN, State
 
 METRICS = (MANHATTAN, CHEBYSHEV, EUCLIDEAN)
@@ -51,9 +51,10 @@ def feature_names(n_abilities: int) -> FeatureNames:
     )
 
 
-def observe(params: Params, state: State, step_limit: int, out: Observation, rows: slice) -> None:
+def observe(metric: int, state: State, step_limit: int, out: Observation, rows: slice) -> None:
     """Write the observation of these rows into `out`, which starts as `Observation.zeros`."""
     units = _normalisation_units(state, rows)
+    horizon = state.horizon[rows, None]  # [B, 1]
     is_open = state.phase[rows] == OPEN  # [B, T]
     need = state.alloc.capacity[rows].transpose(0, 2, 1)  # [B, T, K]
     lacking = np.maximum(need - state.alloc.used[rows].transpose(0, 2, 1), 0)
@@ -64,7 +65,7 @@ def observe(params: Params, state: State, step_limit: int, out: Observation, row
         need / units.ability,
         state.bin_xy[rows] / units.length[..., None],
         0.5 * state.bin_rate[rows] * units.length / units.money,
-        (params.horizon - state.now[rows, None] - work) / params.horizon,
+        (horizon - state.now[rows, None] - work) / horizon,
         lacking / units.ability,
     ]
     out.bins[rows, :-1] = _join_columns(task_columns, is_open)
@@ -90,7 +91,7 @@ def observe(params: Params, state: State, step_limit: int, out: Observation, row
     out.slot_mask[rows, :-1] = is_free & ((ability > 0) & is_wanted).any(axis=2)
     out.slot_mask[rows, -1] = True
 
-    time_per_distance = np.equal(METRICS, params.metric) * units.length / (params.speed * params.horizon)
+    time_per_distance = np.equal(METRICS, metric) * units.length / (state.speed[rows, None] * horizon)
     n_steps = step_limit - state.steps_left[rows]
     is_over = state.is_over[rows] | (n_steps >= step_limit)
     out.context[rows] = np.column_stack([time_per_distance, n_steps / STEPS_PER_UNIT, is_over])

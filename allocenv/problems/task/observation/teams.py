@@ -15,7 +15,7 @@ from allocenv.jit.indices import as_index
 from allocenv.problems.task.model import distance, service_cost, travel_time
 from allocenv.problems.task.params import Params
 from allocenv.problems.task.proposals import Proposals
-from allocenv.problems.task.state import CLOSED, EMPTY, EPSILON, OPEN, State
+from allocenv.problems.task.state import CLOSED, EMPTY, EPSILON, OPEN, State, row_params
 from allocenv.problems.task.teams.building import refill_time
 from allocenv.problems.task.teams.features import FEATURES, N_FEATURES, N_ROUND_FEATURES, ROUND_FEATURES
 from allocenv.problems.task.teams.scaling import TIME_UNIT, clip
@@ -51,11 +51,12 @@ FEATURE_NAMES = FeatureNames(
 
 @kernel
 def observe(
-    params: Params, state: State, scratch: Scratch, proposals: Proposals, out: Observation, lo: int, hi: int
+    shared: Params, state: State, scratch: Scratch, proposals: Proposals, out: Observation, lo: int, hi: int
 ) -> None:
     """Write the observation into `out`, which starts as `Observation.zeros`."""
     wait = proposals.is_legal.shape[1]
     for row in range(lo, hi):
+        params = row_params(shared, state, row)
         for task_bin in range(state.n_bins[row]):
             if state.phase[row, task_bin] == EMPTY:
                 out.bins[row, task_bin, IS_EMPTY] = 1.0

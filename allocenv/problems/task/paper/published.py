@@ -13,6 +13,8 @@ import numpy as np
 from allocenv.core import Array, IntArray
 from allocenv.jit import by_address
 from allocenv.problems.task.instance import NO_OWNER, TaskInstance, build_instance
+from allocenv.problems.task.params import PLAIN
+from allocenv.utils.errors import UserError
 from allocenv.utils.files.io import read_text
 from allocenv.utils.files.paths import data_file
 
@@ -114,6 +116,8 @@ def published_instance(preset: str, keep_quirks: bool = False) -> TaskInstance:
     """
     if preset == "almighty":
         return almighty_instance()
+    if preset == PLAIN:
+        raise UserError(f"Expected one of the paper's presets for a published instance, got {preset!r}.")
 
     constants = published_constants(preset)
     agents = constants.agents

@@ -12,12 +12,13 @@ from safetensors.numpy import load_file
 from allocenv.core import Array, IntArray
 from allocenv.core.batch import Batch
 from allocenv.problems.task.problem import TaskAllocation
-from allocenv.problems.task.teams.features import BIAS, DURATION, EXCESS, N_FEATURES, PRESSURE
+from allocenv.problems.task.teams.features import AGE, BIAS, DURATION, EXCESS, N_FEATURES, PRESSURE
 
 PRETRAINED_FILE = Path(__file__).with_name("linear.safetensors")
 PRETRAINED_PRESET = "rbf"  # on the others, the pretrained weights wait too long
 
 UNLIMITED_TOLERANCE = 1e3  # a tolerance so high that the patience rule never waits
+AGE_WEIGHT = 1e-3  # low enough only to break ties
 
 
 class BestProposal:
@@ -39,6 +40,13 @@ def patience_weights(tolerance: float = 0.3) -> Array:
     weights = np.zeros(N_FEATURES)
     weights[BIAS] = tolerance
     weights[EXCESS] = -1.0
+    return weights
+
+
+def greedy_weights(oldest_first: bool) -> Array:
+    """Return the weights that send every team. Equally cheap ones leave in bin order, or the oldest task's first."""
+    weights = patience_weights(UNLIMITED_TOLERANCE)
+    weights[AGE] = AGE_WEIGHT if oldest_first else 0.0
     return weights
 
 

@@ -7,7 +7,7 @@ import numpy as np
 from allocenv.core import BoolArray, FloatArray, IntArray, LongArray
 from allocenv.core.batch import Batch
 from allocenv.core.resource_state import UNPLACED
-from allocenv.problems.task.params import travel_times
+from allocenv.problems.task.params import distances
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.execution import needs_plan, next_actions
 from allocenv.problems.task.state import EPSILON, NO_BIN, OPEN, State
@@ -80,20 +80,21 @@ class RoundTracker:
 def observe_rounds(batch: Batch[TaskAllocation], rows: LongArray) -> Rounds:
     """Return the current rounds of these rows."""
     state: State = batch.state.model
-    params = batch.problem.model_params
+    metric = batch.problem.model_params.metric
 
     exists = np.arange(state.cost.shape[1]) < state.n_entities[rows, None]
     is_free = exists & (state.alloc.bin_of[rows] == UNPLACED) & (state.n_owned_tasks[rows] == 0)
     is_open = state.phase[rows] == OPEN
 
     offsets = state.bin_xy[rows][:, None] - state.xy[rows][:, :, None]  # [D, M, T, 2]
-    distances = np.sqrt((offsets**2).sum(axis=3))
+    straight_distances = np.sqrt((offsets**2).sum(axis=3))
     rates = state.rate[rows][:, :, None] + state.bin_rate[rows][:, None]
-    cost = state.cost[rows][:, :, None] + 0.5 * rates * distances
+    cost = state.cost[rows][:, :, None] + 0.5 * rates * straight_distances
 
     work = np.take_along_axis(state.task_work[rows], state.bin_task[rows].clip(0), axis=1)
-    finish_times = state.now[rows][:, None, None] + travel_times(params, offsets) + work[:, None]
-    in_time = finish_times <= params.horizon + EPSILON
+    travel = distances(metric, offsets) / state.speed[rows][:, None, None]
+    finish_times = state.now[rows][:, None, None] + travel + work[:, None]
+    in_time = finish_times <= state.horizon[rows][:, None, None] + EPSILON
 
     has_ability = state.alloc.demand[rows][:, :, 0] > 0  # [D, M, K]
     is_lacking = lacking_needs(state, rows) > 0  # [D, T, K]

@@ -1,16 +1,20 @@
 """Upper bounds on the net value of tasks and instances.
 
-Each task is assumed to earn its full value at its cover cost (`teams/cover.py`), as if the whole fleet were free.
+Each task is assumed to be done at its cover cost (`teams/cover.py`), as if the whole fleet were free and at its place
+when it arrives. Its value still decays during the work, and it earns nothing if the work would outlast the horizon.
 
 If needs shrink along with the value, a task may earn more after it has decayed by a factor f. Its net value,
 f * value - cover_cost(f * need), is concave in f, so the slope at f = 1 shows whether decay helps.
 """
 
+from dataclasses import replace
+
 import numpy as np
 
-from allocenv.core import Array
+from allocenv.core import Array, BoolArray
 from allocenv.problems.task.instance import TaskInstance
 from allocenv.problems.task.params import NO_TRAVEL, PAPER_ELECTRIC, Params
+from allocenv.problems.task.state import EPSILON
 from allocenv.problems.task.teams.cover import initial_costs, task_cover_cost
 from allocenv.problems.task.teams.simplex import Workspace, empty_workspace
 
@@ -29,8 +33,28 @@ def upper_bound(params: Params, instance: TaskInstance) -> float:
     return float(task_bounds(params, instance).sum())
 
 
+def ends_too_late(params: Params, instance: TaskInstance) -> BoolArray:
+    """Return which tasks would outlast the horizon even if their work began at their arrival, [Q]."""
+    is_late: BoolArray = instance.arrival + instance.work > params.horizon + EPSILON
+    return is_late
+
+
 def task_bounds(params: Params, instance: TaskInstance) -> Array:
     """Return an upper bound on the net value of each task, [Q]."""
+    value_after_work = instance.value * params.decay ** np.maximum(instance.work - params.grace, 0.0)
+    bounds = _timeless_bounds(params, replace(instance, value=value_after_work))
+    return np.where(ends_too_late(params, instance), 0.0, bounds)
+
+
+def forecast_bounds(params: Params, instance: TaskInstance) -> Array:
+    """Return what each task counts for in `reward.forecast`, [Q]. In the paper's presets, that ignores all time."""
+    if params.is_plain:
+        return task_bounds(params, instance)
+    return _timeless_bounds(params._replace(decay=1.0), instance)
+
+
+def _timeless_bounds(params: Params, instance: TaskInstance) -> Array:
+    """Return an upper bound on the net value of each task, [Q], that ignores the horizon and the time of the work."""
     lp = empty_workspace(1, instance.n_entities, instance.n_abilities)
     needs_shrink = params.decay_needs and params.decay < 1.0
     entities_move = params.metric != NO_TRAVEL

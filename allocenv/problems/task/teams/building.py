@@ -17,6 +17,7 @@ from allocenv.problems.task.teams.simplex import Workspace, solve_relaxation
 
 # How much the radius of `build_nearby_team` shrinks from one candidate to the next.
 RADIUS_STEP = 1.0 / 30.0  # relative to the horizon; used if bins are refilled immediately
+PLAIN_RADIUS_STEP = 1e-8  # likewise. A file's trips may be very short beside its horizon, so no team is skipped
 MIN_RADIUS_STEP = 1e-6
 
 
@@ -48,7 +49,7 @@ def build_team(state: State, lp: Workspace, scratch: Scratch, row: int, task_bin
     if not lower_bound < max_price:
         return False
 
-    n_members = greedy_cover(state, scratch, row, task_bin)
+    n_members = greedy_cover(state, scratch, row, task_bin, False)
     if n_members == NO_TEAM:
         return False
     drop_redundant(state, scratch, row, task_bin, n_members)
@@ -73,7 +74,8 @@ def build_nearby_team(
     now = state.now[row]
     work = state.task_work[row, state.bin_task[row, task_bin]]
     min_bin_time = refill_time(params, now + work) - now
-    radius_step = params.refill_interval if params.refill_interval > 0.0 else RADIUS_STEP * params.horizon
+    relative_step = PLAIN_RADIUS_STEP if params.is_plain else RADIUS_STEP
+    radius_step = params.refill_interval if params.refill_interval > 0.0 else relative_step * params.horizon
     for entity in range(state.n_entities[row]):
         scratch.travel[row, entity] = travel_time(params, state, row, entity, task_bin)
 

@@ -100,7 +100,8 @@ def write_round_features(params: Params, state: State, scratch: Scratch, row: in
     features[OPEN_BINS] = n_open / n_bins
     features[NEXT_FINISH] = min((next_finish - state.now[row]) / time_unit, 2.0)
 
-    features[LOAD] = 0.0
+    # Under the plain rules, a fleet that costs nothing has the lowest load. `electric` was tuned with a load of 0.
+    features[LOAD] = -2.0 if params.is_plain else 0.0
     if n_open > 0 and fleet_cost > 0.0:
         load = n_remaining * open_cover_cost / n_open / fleet_cost / units_left
         features[LOAD] = clip(np.log2(load + 1e-3) + 1.0, -4.0, 4.0) / 2.0

@@ -17,8 +17,10 @@ NO_TEAM = -1  # returned instead of a team size if no team exists
 
 
 @kernel
-def greedy_cover(state: State, scratch: Scratch, row: int, task_bin: int) -> int:
+def greedy_cover(state: State, scratch: Scratch, row: int, task_bin: int, by_price_alone: bool) -> int:
     """Complete the bin's team with the entities that add the most value per unit of price.
+
+    With `by_price_alone`, all entities that add anything count as adding the same.
 
     Returns:
         The number of entities added to those already committed, or NO_TEAM if the free entities are not enough.
@@ -30,7 +32,7 @@ def greedy_cover(state: State, scratch: Scratch, row: int, task_bin: int) -> int
 
     n_members = as_index(0)
     while not _covers_need(state, scratch, row, task_bin, as_index(NO_ITEM)):
-        entity = _best_addition(state, scratch, row, task_bin)
+        entity = _best_addition(state, scratch, row, task_bin, by_price_alone)
         if entity == NO_ITEM:
             return as_index(NO_TEAM)
         _add_member(state, scratch, row, task_bin, n_members, entity)
@@ -62,7 +64,7 @@ def _covers_need(state: State, scratch: Scratch, row: int, task_bin: int, exclud
 
 
 @kernel
-def _best_addition(state: State, scratch: Scratch, row: int, task_bin: int) -> int:
+def _best_addition(state: State, scratch: Scratch, row: int, task_bin: int, by_price_alone: bool) -> int:
     """Return the free entity that adds the most needed ability value per unit of price, or NO_ITEM."""
     best_entity = as_index(NO_ITEM)
     best_ratio = 0.0
@@ -75,6 +77,8 @@ def _best_addition(state: State, scratch: Scratch, row: int, task_bin: int) -> i
             lacking = state.alloc.capacity[row, k, task_bin] - scratch.team_ability[row, k]
             if lacking > 0:
                 value += scratch.ability_value[row, task_bin, k] * min(lacking, state.alloc.demand[row, entity, 0, k])
+        if by_price_alone and value > 0.0:
+            value = 1.0
 
         if value > best_ratio * scratch.price[row, entity]:
             best_entity = entity

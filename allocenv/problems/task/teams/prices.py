@@ -1,14 +1,18 @@
 """The surcharges with which teams are built, so that the cheapest team is also near and spares scarce entities.
 
 Each of the three prices is a linear function of the round's features (`features.py`), and is at least zero.
+The plain rules have no tuned prices. There, time costs the value that decays meanwhile: see `plain_prices`.
 """
 
 from typing import NamedTuple
 
+import numpy as np
+
 from allocenv.core import Array
 from allocenv.core.observation import FeatureTable
 from allocenv.jit import kernel
-from allocenv.problems.task.params import Params
+from allocenv.problems.task.model import value_at
+from allocenv.problems.task.params import PLAIN, Params
 from allocenv.problems.task.state import State
 from allocenv.problems.task.teams.features import LOAD, OPEN_BINS, PRESSURE, QUEUE
 from allocenv.problems.task.teams.scaling import TIME_UNIT
@@ -38,7 +42,11 @@ PRESET_COEFFICIENTS = {
     "material": (-0.440, 0.159, -0.135, -0.373, -0.156, -0.112, 0.337, 0.190, 0.062, -0.049),
     "electric": (-0.129, -0.047, 0.012, -0.117, -0.117, 0.148, 0.0, 0.0, 0.0, 0.0),
     "almighty": (-0.048, 0.014, -0.011, -0.090, -0.032, -0.073, 0.0, 0.0, 0.0, 0.0),
+    PLAIN: (0.0,) * N_COEFFICIENTS,
 }
+
+#: The price of travelling for the whole horizon, in mean values. It only decides between teams that earn the same.
+TIE_BREAKING_PRICE = 1e-4
 
 
 class Surcharges(NamedTuple):
@@ -81,3 +89,16 @@ def round_prices(params: Params, state: State, scratch: Scratch, coefficients: A
     bin_time_price = max(bin_time, 0.0) * state.value_unit[row] / time_unit if has_queue else 0.0
 
     return Surcharges(travel_price, opportunity_price, bin_time_price, coefficients[BIN_TIME_PRICE] != 0.0)
+
+
+@kernel
+def plain_prices(params: Params, state: State, row: int, task_bin: int) -> Surcharges:
+    """Return the prices of a task's team under the plain rules.
+
+    The work starts when the last member arrives, so the value that decays is a price on the team's time, and not on
+    each member's. It is the rate of decay at the earliest time at which the task could be done.
+    """
+    earliest_finish = state.now[row] + state.task_work[row, state.bin_task[row, task_bin]]
+    decay_price = -np.log(params.decay) * value_at(params, state, row, task_bin, earliest_finish)
+    travel_price = TIE_BREAKING_PRICE * state.value_unit[row] / params.horizon
+    return Surcharges(travel_price, 0.0, decay_price, True)

@@ -1,0 +1,197 @@
+"""What an evaluation of task allocation shows: its baselines, the rules that it has played, and its cautions."""
+
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from allocenv.core.instances.supply import is_supplied
+from allocenv.core.reporting.report import Baselines, OwnTable, Report
+from allocenv.core.reporting.rows import Column, Row, methods_of
+from allocenv.problems.task.instance import TaskInstance, find_impossible_tasks
+from allocenv.problems.task.instances.files import ASSUMED_HORIZON
+from allocenv.problems.task.instances.room import SAFETY_FACTOR, max_actions, needed_room
+from allocenv.problems.task.params import DEFAULT_PRESET, PLAIN
+from allocenv.problems.task.problem import MAX_STEP_LIMIT, TaskAllocation
+from allocenv.problems.task.solvers.registry import DISPATCH_RULES, has_linear_cma
+from allocenv.problems.task.state import EPSILON
+from allocenv.problems.task.teams.bounds import ends_too_late
+
+METRIC_LABELS = {
+    "value": "value of the finished tasks",
+    "cost": "cost of their teams",
+    "done": "tasks finished",
+    "time": "length of the episode (units of time)",
+    "response": "mean time from a finished task's arrival until its team is there",
+    "queued": "tasks that had to wait for a slot",
+}
+RAISE_HORIZON = "Raise `horizon` in the file, or with --set horizon=TIME."
+
+PLAIN_COLUMNS = (Column("undone", "undone", interval=False), Column("response", "response", digits=2, interval=False))
+PLAIN_CAPTION = "undone: tasks per instance. response: the mean time from a task's arrival until its team is there."
+
+
+def baselines(problem: TaskAllocation) -> Baselines:
+    """Return the main baselines. Waiting pays on `rbf`; on the other presets, the best rule hardly ever waits."""
+    if problem.mode == "paper":  # it has no proposals
+        return Baselines("greedy", "tuned_patience", rivals=("rate", "rate_margin"))
+
+    if problem.sends_teams:
+        naive, rule = ("greedy", "linear_cma") if has_linear_cma(problem) else ("random", "greedy")
+        rivals: tuple[str, ...] = ("tuned_patience", "patience")
+    else:
+        naive, rule = "greedy", "linear_cma" if has_linear_cma(problem) else "proposed_greedy"
+        rivals = ("proposed_greedy", "proposed_patience", "rate")
+
+    if problem.file_instances or problem.is_plain:
+        rivals = (*rivals, *DISPATCH_RULES)
+    return Baselines(naive, rule, pretrained="members" if problem.adds_members else "two_stage", rivals=rivals)
+
+
+def outside_training(problem: TaskAllocation, training_params: Mapping[str, Any]) -> str:
+    """Return the preset of an agent's training, if the problem has another, or if it may not suit the user's files."""
+    source = training_params.get("source", "generated")
+    if "preset" not in training_params and source not in problem.built_in_sources and not is_supplied(source):
+        return ""  # only its files know their preset
+
+    preset = training_params.get("preset", DEFAULT_PRESET)
+    has_own_days = any(instance.rules.preset == PLAIN for instance in problem.file_instances)
+    if has_own_days and preset != PLAIN and training_params.get("action") == "member":
+        return (
+            f"to form teams on the preset {preset}, which can fail badly on other data: "
+            "on recorded emergency calls, the pretrained agent's teams came half an hour later than the nearest units"
+        )
+    return "" if preset == problem.preset_name else f"on the preset {preset}, not on {problem.preset_name}"
+
+
+def describe_rules(problem: TaskAllocation, instances: Sequence[TaskInstance]) -> list[str]:
+    """Return a note on the rules under which files are played, with what was assumed. Other instances need none."""
+    if not any(instance.is_from_file for instance in instances):
+        return []
+
+    problem = problem.for_instances(instances)
+    if problem.is_plain:
+        note = "Plain rules: a task opens when it arrives, and entities travel along a grid."
+    else:
+        params = problem.params_of(instances[0])
+        constants = f"horizon={params.horizon:g}, decay={params.decay:g} and {instances[0].slots} slots"
+        note = f"The rules are those of the paper's preset {problem.preset_name}, with {constants}."
+
+    counts = Counter(assumption for instance in instances for assumption in instance.assumptions)
+    clauses = [
+        assumption if count == len(instances) else f"{assumption} (in {count} of {len(instances)} files)"
+        for assumption, count in counts.items()
+    ]
+    if clauses:
+        note += f" Assumed: {'; '.join(clauses)}. A file or --set can state `horizon`, `speed` and `decay`."
+    return [note]
+
+
+def table(problem: TaskAllocation, instances: Mapping[str, TaskInstance], rows: Sequence[Row]) -> OwnTable:
+    """Return the columns of the plain rules, and a caution for each limit that has cut episodes short."""
+    cautions = [_step_limit_caution(problem, instances, rows), _horizon_caution(problem, instances.values())]
+    if not problem.is_plain:
+        return OwnTable(rows, columns=(), caption="", notes=_as_notes(cautions))
+
+    cautions[-1] = cautions[-1] or _undone_caution(problem, instances, rows)
+    cautions += [_slots_caution(rows), _fleet_caution(instances.values())]
+
+    def with_undone(row: Row) -> Row:
+        return replace(row, metrics={**row.metrics, "undone": instances[row.instance].n_tasks - row.metrics["done"]})
+
+    return OwnTable([with_undone(row) for row in rows], PLAIN_COLUMNS, PLAIN_CAPTION, _as_notes(cautions))
+
+
+def training_limits(problem: TaskAllocation) -> list[str]:
+    """Return a warning for each limit that can cut the training episodes on a user's files short."""
+    instances = problem.file_instances
+    warnings = [_horizon_caution(problem, instances)]
+
+    by_member = not problem.sends_teams
+    n_actions = max((max_actions(problem.params_of(each), each, by_member) for each in instances), default=0)
+    if n_actions > problem.max_steps:
+        warnings.append(
+            f"step_limit={problem.max_steps} can cut the training episodes short. "
+            f"To play them whole, add --set step_limit={min(n_actions, MAX_STEP_LIMIT)}."
+        )
+
+    def may_lack_slots(instance: TaskInstance) -> bool:
+        return SAFETY_FACTOR * instance.slots < needed_room(problem.params_of(instance), instance).slots
+
+    if problem.is_plain and any(map(may_lack_slots, instances)):
+        warnings.append("tasks may have to wait for a slot in training. Raise `slots` in the files, or leave it out.")
+    return [warning for warning in warnings if warning]
+
+
+def _as_notes(cautions: Sequence[str]) -> list[str]:
+    return [f"Caution: {caution}" for caution in cautions if caution]
+
+
+def _step_limit_caution(problem: TaskAllocation, instances: Mapping[str, TaskInstance], rows: Sequence[Row]) -> str:
+    def is_cut_short(row: Row) -> bool:
+        instance = instances[row.instance]
+        has_time_left = row.metrics["time"] < problem.params_of(instance).horizon - EPSILON
+        return row.decisions >= problem.max_steps and has_time_left and row.metrics["done"] < instance.n_tasks
+
+    methods = methods_of([row for row in rows if is_cut_short(row)])
+    if not methods:
+        return ""
+
+    higher_limit = min(10 * problem.max_steps, MAX_STEP_LIMIT)
+    return (
+        f"step_limit={problem.max_steps} has cut episodes of {', '.join(methods)} short, which lowers their net value. "
+        f"Raise it, for example with --set step_limit={higher_limit}."
+    )
+
+
+def _horizon_caution(problem: TaskAllocation, instances: Collection[TaskInstance]) -> str:
+    """Return a caution if the horizon rules out some of the tasks in a user's files, whatever a method does."""
+    from_files = [instance for instance in instances if instance.is_from_file]
+    n_late = sum(int(ends_too_late(problem.params_of(instance), instance).sum()) for instance in from_files)
+    if not n_late:
+        return ""
+
+    n_tasks = sum(instance.n_tasks for instance in from_files)
+    return f"{n_late:,} of the {n_tasks:,} tasks cannot be done within the horizon. {RAISE_HORIZON}"
+
+
+def _undone_caution(problem: TaskAllocation, instances: Mapping[str, TaskInstance], rows: Sequence[Row]) -> str:
+    """Return a caution if every method has reached a horizon that the user has chosen with tasks left to do."""
+
+    def is_out_of_time(row: Row) -> bool:
+        instance = instances[row.instance]
+        has_tasks_left = row.metrics["done"] + row.metrics["impossible"] < instance.n_tasks
+        has_no_time_left = row.metrics["time"] >= problem.params_of(instance).horizon - EPSILON
+        return has_tasks_left and has_no_time_left and ASSUMED_HORIZON not in instance.assumptions
+
+    n_cut = len(instances.keys() - {row.instance for row in rows if not is_out_of_time(row)})
+    if not n_cut:
+        return ""
+    return f"on {n_cut} of {len(instances)} instances, no method did all tasks within the horizon. {RAISE_HORIZON}"
+
+
+def _slots_caution(rows: Sequence[Row]) -> str:
+    methods = methods_of([row for row in rows if row.metrics["queued"]])
+    if not methods:
+        return ""
+    return f"with {', '.join(methods)}, tasks had to wait because all slots were taken. Set more `slots` in the file."
+
+
+def _fleet_caution(instances: Collection[TaskInstance]) -> str:
+    names = [
+        f"{instance.task_name(task)} in {instance.name}"
+        for instance in instances
+        for task in find_impossible_tasks(instance.ability, instance.need, instance.owner)
+    ]
+    if not names:
+        return ""
+    return f"the whole fleet is too small for {len(names):,} of the tasks, such as {names[0]}."
+
+
+REPORT = Report(
+    baselines=baselines,
+    notes=describe_rules,
+    table=table,
+    metric_labels=METRIC_LABELS,
+    outside_training=outside_training,
+)
