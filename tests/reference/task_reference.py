@@ -78,7 +78,8 @@ class Twin:
         return entity.cost + (entity.rate + job.rate) / 2 * math.dist(entity.xy, job.xy)
 
     def decay_factor(self, job):
-        return self.model_params.decay ** max(0.0, self.now - job.opened_at - self.model_params.grace)
+        start = job.arrival if self.model_params.is_plain else job.opened_at
+        return self.model_params.decay ** max(0.0, self.now - start - self.model_params.grace)
 
     def lacking(self, job):
         """Return how much of each ability the forming team still lacks."""

@@ -43,7 +43,10 @@ def write_days(folder="days", seeds=range(6)):
 def write_task_files(folder="fleets", seeds=range(6)):
     problem = allocenv.make_problem("task", **SMALL_PARAMS["task"])
     for seed in seeds:
-        write(f"{folder}/{seed}.json", [instance_json(problem.sample_instance(np.random.default_rng(seed)))])
+        write(
+            f"{folder}/{seed}.json",
+            [instance_json(problem.sample_instance(np.random.default_rng(seed)), problem.preset_name)],
+        )
     return folder
 
 

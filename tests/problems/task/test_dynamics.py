@@ -17,7 +17,7 @@ from allocenv.problems.task.teams.bounds import upper_bound
 from tests.reference.task_reference import Twin
 
 SMALL_SIZES = {"n_entities": (3, 9), "n_slots": (1, 4), "n_tasks": (2, 7), "n_abilities": (1, 4)}
-ARRIVAL_RATES = {"rbf": 1.0, "material": 0.0, "electric": 0.5, "almighty": 0.0}
+ARRIVAL_RATES = {"rbf": 1.0, "material": 0.0, "electric": 0.5, "almighty": 0.0, "plain": 1.0}
 N_ROWS = 3
 N_STEPS = 60
 STEPS_PER_FULL_CHECK = 6  # comparing all masks and invariants takes most of the time
@@ -32,7 +32,8 @@ class Step(NamedTuple):
 
 def small_problem(preset):
     sizes = {"n_abilities": (2, 4)} if preset == "almighty" else SMALL_SIZES
-    return TaskAllocation(preset, **sizes, arrivals=ARRIVAL_RATES[preset], horizon=60.0, action="entity")
+    rules = {"decay": 0.95, "grace": 1.0, "speed": 1.5} if preset == "plain" else {}
+    return TaskAllocation(preset, **sizes, **rules, arrivals=ARRIVAL_RATES[preset], horizon=60.0, action="entity")
 
 
 def all_masks(batch):
@@ -232,6 +233,9 @@ def test_a_task_opens_at_the_first_refill_after_its_arrival():
         {"arrivals": -1.0},
         {"preset": "almighty", "n_entities": 3},
         {"step_limit": 0},
+        {"speed": 0.0},
+        {"preset": "plain", "mode": "paper"},
+        {"preset": "plain", "source": "published"},
     ],
 )
 def test_bad_parameters_are_refused(params):

@@ -19,7 +19,7 @@ from allocenv.problems.task.observation.member_graph import START_EXCESS, WAITS
 from allocenv.problems.task.observation.members import EXCESS, HAS_PARTNER, MEMBER_FEATURES, PARTNER_REGRET
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.reward import service_time
-from allocenv.problems.task.teams.bounds import task_bounds
+from allocenv.problems.task.teams.bounds import forecast_bounds
 from tests.reference import task_members_reference
 from tests.reference.task_members_reference import MemberTwin
 from tests.support.task_rules import sample_instances
@@ -82,7 +82,7 @@ def play_beside_the_twin(problem, seed, n_steps=N_STEPS):
 
     params = problem.model_params
     twin = MemberTwin(instance, params)
-    forecast_inputs = task_bounds(params._replace(decay=1.0), instance), service_time(params, instance)
+    forecast_inputs = forecast_bounds(params, instance), service_time(params, instance)
 
     for _ in range(n_steps):
         actions = twin.legal_actions()

@@ -18,7 +18,7 @@ PRETRAINED_FILE = Path(__file__).with_name("linear.safetensors")
 PRETRAINED_PRESET = "rbf"  # on the others, the pretrained weights wait too long
 
 UNLIMITED_TOLERANCE = 1e3  # a tolerance so high that the patience rule never waits
-AGE_WEIGHT = 1e-3  # low enough only to break ties
+AGE_WEIGHT = 1e-3  # low enough only to break ties; ages above three tenths of the horizon count as equal
 
 
 class BestProposal:

@@ -2,6 +2,7 @@
 
 Their number does not depend on the size of the instance. Times are in tenths of the horizon. A team's cost is compared
 with the cover cost of its task (`cover.py`), and an entity's "saving" is how much it lowers that cost (`duals.py`).
+Under the plain rules, the pressure and the load are constants.
 """
 
 import numpy as np
@@ -59,6 +60,10 @@ FEATURES = _columns.descriptions
 N_ROUND_FEATURES = len(ROUND_FEATURES)
 N_FEATURES = len(FEATURES)
 
+# Under the plain rules, every task is pressing and the fleet's cost is no obstacle: the ends of these features' ranges.
+PLAIN_PRESSURE = 2.0
+PLAIN_LOAD = -2.0
+
 
 @kernel
 def write_round_features(params: Params, state: State, scratch: Scratch, row: int) -> None:
@@ -100,11 +105,15 @@ def write_round_features(params: Params, state: State, scratch: Scratch, row: in
     features[OPEN_BINS] = n_open / n_bins
     features[NEXT_FINISH] = min((next_finish - state.now[row]) / time_unit, 2.0)
 
-    # Under the plain rules, a fleet that costs nothing has the lowest load. `electric` was tuned with a load of 0.
-    features[LOAD] = -2.0 if params.is_plain else 0.0
+    features[LOAD] = 0.0
     if n_open > 0 and fleet_cost > 0.0:
         load = n_remaining * open_cover_cost / n_open / fleet_cost / units_left
         features[LOAD] = clip(np.log2(load + 1e-3) + 1.0, -4.0, 4.0) / 2.0
+
+    # The plain rules have time and slots to spare by design, which these two would show as a reason to wait.
+    if params.is_plain:
+        features[PRESSURE] = PLAIN_PRESSURE
+        features[LOAD] = PLAIN_LOAD
 
 
 @kernel

@@ -35,7 +35,7 @@ def earned(instance, weights, problem=None, bin_time_price=0.0):
     coefficients = np.zeros(N_COEFFICIENTS)
     coefficients[BIN_TIME_PRICE] = bin_time_price
 
-    with mock.patch.dict(PRESET_COEFFICIENTS, {problem.preset: coefficients}):
+    with mock.patch.dict(PRESET_COEFFICIENTS, {problem.preset_name: coefficients}):
         return earned_by_policy(problem, [instance], BestProposal(weights))[0]
 
 
