@@ -27,8 +27,11 @@ METRIC_LABELS = {
 }
 RAISE_HORIZON = "Raise `horizon` in the file, or with --set horizon=TIME."
 
-PLAIN_COLUMNS = (Column("undone", "undone", interval=False), Column("response", "response", digits=2, interval=False))
-PLAIN_CAPTION = "undone: tasks per instance. response: the mean time from a task's arrival until its team is there."
+PLAIN_COLUMNS = (
+    Column("tasks undone", "undone", interval=False),
+    Column("response", "response", digits=2, interval=False),
+)
+PLAIN_CAPTION = "The response is the mean time from a task's arrival until its team is there."
 
 
 def baselines(problem: TaskAllocation) -> Baselines:
@@ -59,7 +62,7 @@ def outside_training(problem: TaskAllocation, training_params: Mapping[str, Any]
     if has_own_days and preset != PLAIN and training_params.get("action") == "member":
         return (
             f"to form teams on the preset {preset}, which can fail badly on other data: "
-            "on recorded emergency calls, the pretrained agent's teams came half an hour later than the nearest units"
+            "on recorded emergency calls, the pretrained agent was far behind `nearest`, and left calls unserved"
         )
     return "" if preset == problem.preset_name else f"on the preset {preset}, not on {problem.preset_name}"
 

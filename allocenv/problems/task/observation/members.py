@@ -19,7 +19,7 @@ from allocenv.problems.task.model import is_free, service_cost, travel_time
 from allocenv.problems.task.params import Params
 from allocenv.problems.task.state import CLOSED, EMPTY, EPSILON, NO_BIN, OPEN, State, row_params
 from allocenv.problems.task.teams.building import refill_time
-from allocenv.problems.task.teams.scaling import TIME_UNIT, clip
+from allocenv.problems.task.teams.scaling import PLAIN_LOAD, PLAIN_PRESSURE, TIME_UNIT, clip
 
 TYPICAL_TEAM_SIZE = 6.0
 
@@ -173,6 +173,9 @@ def describe_episode(params: Params, state: State, forming: Forming, row: int, f
     features[PRESSURE] = clip(np.log2((tasks_per_bin + 0.05) / (time_left + 0.2)), -4.0, 4.0) / 2.0
     features[LOAD] = clip(np.log2(size_per_entity / (time_left + 0.2) + 1e-3) + 1.0, -4.0, 4.0) / 2.0
     features[QUEUE] = min(n_queued / state.n_bins[row], 12.0) / 6.0
+    if params.is_plain:
+        features[PRESSURE] = PLAIN_PRESSURE
+        features[LOAD] = PLAIN_LOAD
 
     features[FREE] = n_free / state.n_entities[row]
     features[OPEN_BINS] = n_open / state.n_bins[row]

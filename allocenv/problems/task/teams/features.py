@@ -16,7 +16,7 @@ from allocenv.problems.task.model import service_cost, travel_time, value_at
 from allocenv.problems.task.params import Params
 from allocenv.problems.task.state import CLOSED, EPSILON, OPEN, State
 from allocenv.problems.task.teams.building import refill_time
-from allocenv.problems.task.teams.scaling import TIME_UNIT, clip
+from allocenv.problems.task.teams.scaling import PLAIN_LOAD, PLAIN_PRESSURE, TIME_UNIT, clip
 from allocenv.problems.task.teams.scratch import Scratch
 
 _columns = FeatureTable()
@@ -59,10 +59,6 @@ FEATURES = _columns.descriptions
 
 N_ROUND_FEATURES = len(ROUND_FEATURES)
 N_FEATURES = len(FEATURES)
-
-# Under the plain rules, every task is pressing and the fleet's cost is no obstacle: the ends of these features' ranges.
-PLAIN_PRESSURE = 2.0
-PLAIN_LOAD = -2.0
 
 
 @kernel
@@ -110,7 +106,6 @@ def write_round_features(params: Params, state: State, scratch: Scratch, row: in
         load = n_remaining * open_cover_cost / n_open / fleet_cost / units_left
         features[LOAD] = clip(np.log2(load + 1e-3) + 1.0, -4.0, 4.0) / 2.0
 
-    # The plain rules have time and slots to spare by design, which these two would show as a reason to wait.
     if params.is_plain:
         features[PRESSURE] = PLAIN_PRESSURE
         features[LOAD] = PLAIN_LOAD
