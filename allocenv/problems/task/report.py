@@ -23,6 +23,7 @@ METRIC_LABELS = {
     "done": "tasks finished",
     "time": "length of the episode (units of time)",
     "response": "mean time from a finished task's arrival until its team is there",
+    "undone": "tasks left undone",
     "queued": "tasks that had to wait for a slot",
 }
 RAISE_HORIZON = "Raise `horizon` in the file, or with --set horizon=TIME."
@@ -92,17 +93,20 @@ def describe_rules(problem: TaskAllocation, instances: Sequence[TaskInstance]) -
 
 def table(problem: TaskAllocation, instances: Mapping[str, TaskInstance], rows: Sequence[Row]) -> OwnTable:
     """Return the columns of the plain rules, and a caution for each limit that has cut episodes short."""
-    cautions = [_step_limit_caution(problem, instances, rows), _horizon_caution(problem, instances.values())]
+    played_rows = [row for row in rows if row.metrics]  # a method that has failed has none
+    step_limit_caution = _step_limit_caution(problem, instances, played_rows)
+    horizon_caution = _horizon_caution(problem, instances.values())
     if not problem.is_plain:
-        return OwnTable(rows, columns=(), caption="", notes=_as_notes(cautions))
+        return OwnTable(rows, columns=(), caption="", notes=_as_notes([step_limit_caution, horizon_caution]))
 
-    cautions[-1] = cautions[-1] or _undone_caution(problem, instances, rows)
-    cautions += [_slots_caution(rows), _fleet_caution(instances.values())]
-
-    def with_undone(row: Row) -> Row:
-        return replace(row, metrics={**row.metrics, "undone": instances[row.instance].n_tasks - row.metrics["done"]})
-
-    return OwnTable([with_undone(row) for row in rows], PLAIN_COLUMNS, PLAIN_CAPTION, _as_notes(cautions))
+    cautions = [
+        step_limit_caution,
+        horizon_caution or _undone_caution(problem, instances, played_rows),
+        _slots_caution(played_rows),
+        _fleet_caution(instances.values()),
+    ]
+    rows = [_with_undone(row, instances[row.instance]) if row.metrics else row for row in rows]
+    return OwnTable(rows, PLAIN_COLUMNS, PLAIN_CAPTION, _as_notes(cautions))
 
 
 def training_limits(problem: TaskAllocation) -> list[str]:
@@ -124,6 +128,10 @@ def training_limits(problem: TaskAllocation) -> list[str]:
     if problem.is_plain and any(map(may_lack_slots, instances)):
         warnings.append("tasks may have to wait for a slot in training. Raise `slots` in the files, or leave it out.")
     return [warning for warning in warnings if warning]
+
+
+def _with_undone(row: Row, instance: TaskInstance) -> Row:
+    return replace(row, metrics={**row.metrics, "undone": instance.n_tasks - row.metrics["done"]})
 
 
 def _as_notes(cautions: Sequence[str]) -> list[str]:
@@ -167,7 +175,7 @@ def _undone_caution(problem: TaskAllocation, instances: Mapping[str, TaskInstanc
         has_no_time_left = row.metrics["time"] >= problem.params_of(instance).horizon - EPSILON
         return has_tasks_left and has_no_time_left and ASSUMED_HORIZON not in instance.assumptions
 
-    n_cut = len(instances.keys() - {row.instance for row in rows if not is_out_of_time(row)})
+    n_cut = len({row.instance for row in rows} - {row.instance for row in rows if not is_out_of_time(row)})
     if not n_cut:
         return ""
     return f"on {n_cut} of {len(instances)} instances, no method did all tasks within the horizon. {RAISE_HORIZON}"

@@ -212,6 +212,17 @@ def test_a_speed_is_refused_where_nothing_travels():
         _ = TaskAllocation("electric", speed=2.0).model_params
 
 
+def test_a_method_that_fails_leaves_the_others_their_table():
+    def broken(observation):
+        raise ZeroDivisionError
+
+    write_day([{}], [{}])
+
+    results = allocenv.evaluate("task", {"broken": broken}, against="greedy", instances="days", progress=False)
+
+    assert [row.metrics.get("undone") for row in results.rows] == [None, 0]
+
+
 # Limits that cut a day short
 
 
