@@ -289,7 +289,7 @@ def has_default_params(problem: Problem) -> bool:
     default = problem_class(**{name: getattr(problem, name) for name in problem_class.interface_params})
 
     def is_default(name: str) -> bool:
-        value, default_value = getattr(problem, name), getattr(default, name)
+        value, default_value = problem.value_in_effect(name), default.value_in_effect(name)
         return type(value) is type(default_value) and bool(value == default_value)  # a source may be any object
 
     return all(is_default(field.name) for field in fields(default))

@@ -207,6 +207,14 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
             row: the index of the episode.
         """
 
+    def value_in_effect(self, param: str, /) -> object:
+        """Return a parameter's value, or what it stands for if it leaves the choice to the instances, as None may.
+
+        Args:
+            param: the name of the parameter.
+        """
+        return getattr(self, param)
+
     # Dynamics
 
     def act(self, state: StateT, row: int, slot: int, placement: int, /) -> None:

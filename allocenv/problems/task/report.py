@@ -47,7 +47,7 @@ def baselines(problem: TaskAllocation) -> Baselines:
         naive, rule = "greedy", "linear_cma" if has_linear_cma(problem) else "proposed_greedy"
         rivals = ("proposed_greedy", "proposed_patience", "rate")
 
-    if problem.file_instances or problem.is_plain:
+    if problem.is_plain or _has_own_days(problem):
         rivals = (*rivals, *DISPATCH_RULES)
     return Baselines(naive, rule, pretrained="members" if problem.adds_members else "two_stage", rivals=rivals)
 
@@ -59,8 +59,7 @@ def outside_training(problem: TaskAllocation, training_params: Mapping[str, Any]
         return ""  # only its files know their preset
 
     preset = training_params.get("preset", DEFAULT_PRESET)
-    has_own_days = any(instance.rules.preset == PLAIN for instance in problem.file_instances)
-    if has_own_days and preset != PLAIN and training_params.get("action") == "member":
+    if _has_own_days(problem) and preset != PLAIN and training_params.get("action") == "member":
         return (
             f"to form teams on the preset {preset}, which can fail badly on other data: "
             "on recorded emergency calls, the pretrained agent was far behind `nearest`, and left calls unserved"
@@ -93,19 +92,18 @@ def describe_rules(problem: TaskAllocation, instances: Sequence[TaskInstance]) -
 
 def table(problem: TaskAllocation, instances: Mapping[str, TaskInstance], rows: Sequence[Row]) -> OwnTable:
     """Return the columns of the plain rules, and a caution for each limit that has cut episodes short."""
-    played_rows = [row for row in rows if row.metrics]  # a method that has failed has none
-    step_limit_caution = _step_limit_caution(problem, instances, played_rows)
+    step_limit_caution = _step_limit_caution(problem, instances, rows)
     horizon_caution = _horizon_caution(problem, instances.values())
     if not problem.is_plain:
         return OwnTable(rows, columns=(), caption="", notes=_as_notes([step_limit_caution, horizon_caution]))
 
     cautions = [
         step_limit_caution,
-        horizon_caution or _undone_caution(problem, instances, played_rows),
-        _slots_caution(played_rows),
+        horizon_caution or _undone_caution(problem, instances, rows),
+        _slots_caution(rows),
         _fleet_caution(instances.values()),
     ]
-    rows = [_with_undone(row, instances[row.instance]) if row.metrics else row for row in rows]
+    rows = [_with_undone(row, instances[row.instance]) for row in rows]
     return OwnTable(rows, PLAIN_COLUMNS, PLAIN_CAPTION, _as_notes(cautions))
 
 
@@ -128,6 +126,11 @@ def training_limits(problem: TaskAllocation) -> list[str]:
     if problem.is_plain and any(map(may_lack_slots, instances)):
         warnings.append("tasks may have to wait for a slot in training. Raise `slots` in the files, or leave it out.")
     return [warning for warning in warnings if warning]
+
+
+def _has_own_days(problem: TaskAllocation) -> bool:
+    """Return whether the source has files that were not made for one of the paper's presets, whichever is played."""
+    return any(instance.rules.preset == PLAIN for instance in problem.file_instances)
 
 
 def _with_undone(row: Row, instance: TaskInstance) -> Row:
@@ -175,7 +178,7 @@ def _undone_caution(problem: TaskAllocation, instances: Mapping[str, TaskInstanc
         has_no_time_left = row.metrics["time"] >= problem.params_of(instance).horizon - EPSILON
         return has_tasks_left and has_no_time_left and ASSUMED_HORIZON not in instance.assumptions
 
-    n_cut = len({row.instance for row in rows} - {row.instance for row in rows if not is_out_of_time(row)})
+    n_cut = len(instances.keys() - {row.instance for row in rows if not is_out_of_time(row)})
     if not n_cut:
         return ""
     return f"on {n_cut} of {len(instances)} instances, no method did all tasks within the horizon. {RAISE_HORIZON}"

@@ -2,7 +2,6 @@
 
 import itertools
 import json
-from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -129,12 +128,11 @@ def test_the_horizon_fits_a_speed_that_is_set():
 
 @pytest.mark.parametrize("action", ["team", "member", "entity"])
 def test_a_file_plays_beside_another_as_if_its_rules_were_parameters(action):
-    paths = [write_busy_day(0, horizon=300), write_busy_day(1, time_unit=60)]
-    together = Batch(TaskAllocation(source="days", action=action), 2)
-    together.load(together.problem.file_instances)
-    instance = read_instance(paths[1])
-    alone = Batch(replace(together.problem, **instance.rules._asdict()), 1)
-    alone.load([instance])
+    instances = [read_instance(write_busy_day(0, horizon=300)), read_instance(write_busy_day(1, time_unit=60))]
+    together = Batch(TaskAllocation(source=instances, action=action), 2)
+    together.load(instances)
+    alone = Batch(TaskAllocation(source=instances, action=action, **instances[1].rules._asdict()), 1)
+    alone.load(instances[1:])
     policy = random_legal(np.random.default_rng(0))
 
     for _ in range(150):
@@ -194,6 +192,10 @@ def test_a_generated_file_plays_as_it_was_generated(preset, succeeds):
     assert "Caution" not in notes(results)
 
 
+def test_naming_the_default_preset_adds_no_rivals():
+    assert evaluate("validation", "rule", preset="rbf").methods == ["linear_cma"]
+
+
 def test_files_of_different_presets_are_not_played_together():
     write_day([{}], [{}], "monday")
     write_day([{}], [{}], "tuesday", preset="rbf")
@@ -210,17 +212,6 @@ def test_a_file_is_never_played_under_another_preset_unasked():
 def test_a_speed_is_refused_where_nothing_travels():
     with pytest.raises(UserError, match="speed=2 has no effect"):
         _ = TaskAllocation("electric", speed=2.0).model_params
-
-
-def test_a_method_that_fails_leaves_the_others_their_table():
-    def broken(observation):
-        raise ZeroDivisionError
-
-    write_day([{}], [{}])
-
-    results = allocenv.evaluate("task", {"broken": broken}, against="greedy", instances="days", progress=False)
-
-    assert [row.metrics.get("undone") for row in results.rows] == [None, 0]
 
 
 # Limits that cut a day short
