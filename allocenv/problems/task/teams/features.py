@@ -2,6 +2,7 @@
 
 Their number does not depend on the size of the instance. Times are in tenths of the horizon. A team's cost is compared
 with the cover cost of its task (`cover.py`), and an entity's "saving" is how much it lowers that cost (`duals.py`).
+Under the plain rules, the pressure and the load are constants.
 """
 
 import numpy as np
@@ -15,7 +16,7 @@ from allocenv.problems.task.model import service_cost, travel_time, value_at
 from allocenv.problems.task.params import Params
 from allocenv.problems.task.state import CLOSED, EPSILON, OPEN, State
 from allocenv.problems.task.teams.building import refill_time
-from allocenv.problems.task.teams.scaling import TIME_UNIT, clip
+from allocenv.problems.task.teams.scaling import PLAIN_LOAD, PLAIN_PRESSURE, TIME_UNIT, clip
 from allocenv.problems.task.teams.scratch import Scratch
 
 _columns = FeatureTable()
@@ -104,6 +105,10 @@ def write_round_features(params: Params, state: State, scratch: Scratch, row: in
     if n_open > 0 and fleet_cost > 0.0:
         load = n_remaining * open_cover_cost / n_open / fleet_cost / units_left
         features[LOAD] = clip(np.log2(load + 1e-3) + 1.0, -4.0, 4.0) / 2.0
+
+    if params.is_plain:
+        features[PRESSURE] = PLAIN_PRESSURE
+        features[LOAD] = PLAIN_LOAD
 
 
 @kernel
