@@ -16,6 +16,7 @@ from benchmarks.leaderboard import run as leaderboard
 from benchmarks.pages import front_page, readme_table
 from benchmarks.pages.marks import ROOT, STORED, problem_pages, replace_table
 from benchmarks.pages.tables import stored_arguments, table_names, table_of
+from benchmarks.smollm import report as smollm
 
 PROBLEM_PAGES = "\n".join(page.read_text("utf-8") for page in problem_pages())
 
@@ -62,7 +63,7 @@ def objectives(results):
 def test_every_table_has_its_results():
     marked_names = re.findall(r"<!-- (\S+):start -->", PROBLEM_PAGES)
 
-    assert sorted(marked_names) == table_names()
+    assert sorted(marked_names) == sorted([*table_names(), *smollm.tables()])
     assert "vm-instances" in marked_names
 
 

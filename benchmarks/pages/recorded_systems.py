@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 import allocenv
+from allocenv.core import Array
 from allocenv.core.reporting.decimals import decimals_for, format_number
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation import kinds
@@ -31,12 +32,13 @@ ROLES = {kinds.NAIVE: "naive baseline", kinds.RULE: "heuristic", kinds.PRETRAINE
 
 
 class Evaluation(NamedTuple):
-    """The arguments of `allocenv evaluate` for one table."""
+    """The arguments of `allocenv evaluate` for one table, and a heuristic to show even if it is not the best."""
 
     problem: str
     instances: str
     against: str = "naive,rule,pretrained"
     params: Mapping[str, Any] = {}
+    usual_rule: str = ""
 
     @property
     def command(self) -> str:
@@ -46,22 +48,23 @@ class Evaluation(NamedTuple):
 
 EVALUATIONS = {
     "google-chunks": Evaluation("vm", "google", "naive,rule,pretrained,planner"),
-    "google-empty": Evaluation("vm", "google", "naive,rule,planner", {"objective": "empty"}),
+    "google-empty": Evaluation("vm", "google", "naive,rule,planner", {"objective": "empty"}, usual_rule="greedy"),
     "hosting-placement": Evaluation("storage", "hosting"),
-    "hosting-migration": Evaluation("storage/migration", "hosting"),
-    "san-francisco": Evaluation("task", "san_francisco"),
+    "hosting-migration": Evaluation("storage/migration", "hosting", usual_rule="heat"),
+    "san-francisco": Evaluation("task", "san_francisco", usual_rule="nearest"),
 }
 
 
 def measure(evaluation: Evaluation, processes: int | None) -> dict[str, Any]:
-    """Run an evaluation, and return the figures of its table. All but the best of the heuristics are left out."""
-    problem, instances, against, params = evaluation
+    """Run an evaluation, and return the figures of its table."""
+    problem, instances, against, params, usual_rule = evaluation
     results = allocenv.evaluate(problem, instances=instances, against=against, params=params, processes=processes)
     final = results.final()
     heuristic = best_rule(results)
     assert heuristic is not None
 
-    summaries = [summary for summary in summarize(results) if summary.kind != kinds.RULE or summary.method == heuristic]
+    shown_rules = (heuristic, usual_rule)
+    summaries = [row for row in summarize(results) if row.kind != kinds.RULE or row.method in shown_rules]
     return {
         "origin": results.origin,
         "objective": results.objective,
@@ -108,7 +111,7 @@ def _table(evaluation: Evaluation, figures: dict[str, Any]) -> str:
     return f"{markdown_grid(headers, rows)}\n\n{footer}\n"
 
 
-def _worst_case(costs: np.ndarray, heuristic_costs: np.ndarray) -> str:
+def _worst_case(costs: Array, heuristic_costs: Array) -> str:
     """Return the largest loss on one instance, in per cent of the heuristic's result there."""
     loss = 100 * ((costs - heuristic_costs) / np.abs(heuristic_costs)).max()
     return "equal" if loss == 0 else f"{abs(loss):.1f}% {'worse' if loss > 0 else 'better'}"

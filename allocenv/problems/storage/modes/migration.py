@@ -26,14 +26,8 @@ from allocenv.problems.storage.observation.migration import (
 from allocenv.problems.storage.reward.prefetch_gain import NO_INDEX, AccessIndex, index_accesses, prefetch_gain_us
 from allocenv.problems.storage.reward.reward import migration_reward, time_saved_us
 from allocenv.problems.storage.reward.urgency import COST_WEIGHT, last_offers, urgency_of
-from allocenv.problems.storage.simulator.heat import (
-    choose_target,
-    demote_while_idle,
-    serve_and_evict,
-)
-from allocenv.problems.storage.simulator.heat_settings import (
-    HeatSettings,
-)
+from allocenv.problems.storage.simulator.heat import choose_target, demote_while_idle, serve_and_evict
+from allocenv.problems.storage.simulator.heat_settings import HeatSettings
 from allocenv.problems.storage.simulator.history import History, history_of
 from allocenv.problems.storage.simulator.prefetch import (
     N_CANDIDATES,

@@ -23,9 +23,7 @@ from allocenv.problems.storage.simulator.heat import (
     serve_and_evict,
     target_of,
 )
-from allocenv.problems.storage.simulator.heat_settings import (
-    HeatSettings,
-)
+from allocenv.problems.storage.simulator.heat_settings import HeatSettings
 from allocenv.problems.storage.simulator.history import History, history_of
 from allocenv.problems.storage.simulator.system import DEFAULT_BURST_RESERVE, CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests, Trace

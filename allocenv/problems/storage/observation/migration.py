@@ -34,9 +34,7 @@ from allocenv.problems.storage.observation.track_record import (
 from allocenv.problems.storage.reward.prefetch_gain import prefetch_cost_us
 from allocenv.problems.storage.simulator.costs import access_us, page_saving_us
 from allocenv.problems.storage.simulator.devices import READ, WRITE
-from allocenv.problems.storage.simulator.heat_settings import (
-    HeatSettings,
-)
+from allocenv.problems.storage.simulator.heat_settings import HeatSettings
 from allocenv.problems.storage.simulator.history import TIME_CONSTANTS, History, heat_at
 from allocenv.problems.storage.simulator.prefetch import (
     BEHIND,

@@ -38,9 +38,7 @@ from allocenv.problems.storage.simulator.heat import (
     demote_while_idle,
     serve_and_evict,
 )
-from allocenv.problems.storage.simulator.heat_settings import (
-    HeatSettings,
-)
+from allocenv.problems.storage.simulator.heat_settings import HeatSettings
 from allocenv.problems.storage.simulator.history import SEQUENTIAL_WINDOW, History
 from allocenv.problems.storage.simulator.serving import STAY
 from allocenv.problems.storage.simulator.state import NEVER, State, empty_state, reset_state

@@ -18,9 +18,7 @@ from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.simulator.costs import access_us, page_saving_us, wear_us
 from allocenv.problems.storage.simulator.devices import READ, WRITE
 from allocenv.problems.storage.simulator.heat import PREFETCH_LIFETIME, EvictionPrices, room_price_us
-from allocenv.problems.storage.simulator.heat_settings import (
-    HeatSettings,
-)
+from allocenv.problems.storage.simulator.heat_settings import HeatSettings
 from allocenv.problems.storage.simulator.history import History
 from allocenv.problems.storage.simulator.idle import idle_from
 from allocenv.problems.storage.simulator.prefetch import CandidateExtents, pages_to_promote, source_of

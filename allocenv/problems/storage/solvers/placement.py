@@ -13,10 +13,7 @@ from allocenv.problems.storage.simulator.heat import (
     serve_and_evict,
     target_of,
 )
-from allocenv.problems.storage.simulator.heat_settings import (
-    HeatSettings,
-    heat_settings_of,
-)
+from allocenv.problems.storage.simulator.heat_settings import HeatSettings, heat_settings_of
 from allocenv.problems.storage.simulator.history import History, history_of
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
