@@ -3,17 +3,19 @@
 `python -m benchmarks.pages.tables` writes the tables; with `--rerun`, it computes the results again first.
 """
 
+import json
 import re
 
 import pytest
 
+import allocenv
 from allocenv.cli.app import app
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.suite.scoring.tables import ranking_grid
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC
 from allocenv.problems.registry import REGISTRY
 from benchmarks.leaderboard import run as leaderboard
-from benchmarks.pages import front_page, readme_table
+from benchmarks.pages import front_page, readme_table, recorded_systems
 from benchmarks.pages.marks import ROOT, STORED, problem_pages, replace_table
 from benchmarks.pages.tables import stored_arguments, table_names, table_of
 from benchmarks.smollm import report as smollm
@@ -128,6 +130,24 @@ def test_the_tables_of_the_benchmark_are_what_the_leaderboard_gives():
 def test_the_tables_of_the_front_page_are_what_the_stored_results_give():
     for (page, name), table in front_page.tables().items():
         assert f"<!-- {name}:start -->\n{table}<!-- {name}:end -->" in page.read_text("utf-8")
+
+
+def test_the_tables_of_the_recorded_systems_are_what_the_stored_figures_give():
+    for name, table in recorded_systems.tables().items():
+        assert f"<!-- {name}:start -->\n{table}<!-- {name}:end -->" in recorded_systems.PAGE.read_text("utf-8")
+
+
+@pytest.mark.data
+@pytest.mark.slow
+@pytest.mark.parametrize("name", recorded_systems.EVALUATIONS)
+def test_the_best_heuristic_on_a_recorded_system_has_its_stored_result(name):
+    problem, instances, _, params, _ = recorded_systems.EVALUATIONS[name]
+    figures = json.loads(recorded_systems.FIGURES_FILE.read_text("utf-8"))[name]
+    heuristic = figures["heuristic"]
+
+    results = allocenv.evaluate(problem, instances=instances, against=heuristic, params=params, limit=1)
+
+    assert results.rows[0].objective == pytest.approx(figures["methods"][heuristic]["costs"][0])
 
 
 def test_the_table_of_the_readme_is_what_the_stored_figures_give():
