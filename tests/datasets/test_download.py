@@ -275,7 +275,7 @@ def test_an_unreachable_host_is_reported_with_a_hint():
     ("query", "expected"),
     [
         ("OLTP", ["OLTP"]),
-        ("vm", ["medium", "large", "openb"]),
+        ("vm", ["medium", "large", "openb", "google"]),
         ("vm/bytedance", ["medium", "large"]),
         ("task/dcmrta_20a50t.json", ["dcmrta"]),
         ("task/taskalloc_presets.json", ["taskalloc"]),
