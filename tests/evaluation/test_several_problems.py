@@ -67,7 +67,7 @@ def test_runs_are_grouped_by_their_setting_under_the_names_that_train_gives(trai
     assert set(results.problems) == {name.removesuffix(",validation=2") for name in trained.problems}
     assert budget.n_runs("maskable_ppo") == 2
     assert migration.problem == "storage/migration"
-    assert set(vm.methods) == {"maskable_ppo-seed0", "ppo-seed0", "greedy", "look_ahead", "linear"}
+    assert set(vm.methods) == {"maskable_ppo-seed0", "ppo-seed0", "greedy", "look_ahead", "linear", "best_fit"}
     assert len(results.to_pandas()) == 5
 
 
@@ -80,7 +80,7 @@ def test_the_result_of_train_stands_for_all_its_runs(trained):
 def test_a_list_with_one_setting_gives_its_results_and_has_each_run_once(runs):
     results = allocenv.evaluate([runs / "vm", runs / "vm" / "ppo", "vm"], **QUICK, **SMALL_PARAMS["vm"])
 
-    assert sorted(results.methods) == ["greedy", "linear", "look_ahead", "maskable_ppo-seed0", "ppo-seed0"]
+    assert sorted(results.methods) == ["best_fit", "greedy", "linear", "look_ahead", "maskable_ppo-seed0", "ppo-seed0"]
 
 
 def test_a_setting_has_the_same_results_alone_and_beside_others(runs):

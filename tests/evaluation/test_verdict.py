@@ -114,7 +114,7 @@ def test_a_built_in_problem_gets_its_verdict_only_from_evaluate(cli):
 
     assert "Validation results before and after training (synthetic data)" in err
     assert not re.search("(?<!is )better than|worse|undecided", err.partition("Validation results")[2])
-    assert sorted(results.kinds.values()) == ["naive", "pretrained", "rule", "rule", "yours"]
+    assert sorted(results.kinds.values()) == ["naive", "pretrained", "rule", "rule", "rule", "yours"]
     assert results.kinds["pretrained"] == "pretrained"
     assert len(results.labels) == 100
 
