@@ -23,10 +23,12 @@ from allocenv.utils.options import repeated_option, validate_range
 if TYPE_CHECKING:
     from allocenv.tools.vm.result import VMPlan
 
-MIN_SEARCH_FRACTION = 0.3  # the search gets at least this fraction of the time limit, however long reading takes
+MIN_SEARCH_FRACTION = 0.5  # the search gets at least this fraction of the time limit, however long reading takes
 MIN_PROBE_FRACTION = 0.1  # of the time limit, to find out what has stopped a plan, even if that exceeds the limit
 MAX_PROBE_SECONDS = 1.0
 MAX_OVERCOMMIT = 1000
+MAX_PMS_FOR_EARLY_IMPORT = 1000  # more are divided in Python, which importing matplotlib meanwhile would slow down
+COMPLETE_FRACTION = 0.95  # a plan that uses this much of the move limit was not cut short
 
 
 def plan_vm(
@@ -93,7 +95,7 @@ def plan_vm(
 
     search_seconds = max(seconds - reading_seconds, MIN_SEARCH_FRACTION * seconds)
     on_progress(f"{snapshot.n_pms} machines, {snapshot.n_vms} VMs: planning, at most {search_seconds:g} s")
-    if folder is not None:
+    if folder is not None and snapshot.n_pms < MAX_PMS_FOR_EARLY_IMPORT:
         prepare_drawing()
 
     plan_fn = partial(
@@ -129,7 +131,8 @@ def plan_vm(
     if planned.document.tightened:
         rules = "; ".join(planned.document.tightened)
         warnings.append(f"Planned more strictly than the cluster's own rules demand: {rules}.")
-    if planned.result.out_of_time and not planned.result.proven and len(planned.document.moves) < max_moves:
+    has_moves_left = len(planned.document.moves) < COMPLETE_FRACTION * max_moves
+    if planned.result.out_of_time and not planned.result.proven and has_moves_left:
         warnings.append(f"The time limit has cut this plan short. Allow more than --seconds {seconds:g}.")
     elif reading_seconds > (1 - MIN_SEARCH_FRACTION) * seconds:
         warnings.append(

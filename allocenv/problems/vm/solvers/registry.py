@@ -13,7 +13,7 @@ from allocenv.core.solving.solver import Solution, Solver, SolverOptions, Solver
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.pending import placeholder_mask, waiting_mask
 from allocenv.problems.vm.problem import VMRescheduling
-from allocenv.problems.vm.reward.objective import CompiledObjective, Objective
+from allocenv.problems.vm.reward.objective import CompiledObjective, Objective, objective_of
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of, target_of
 from allocenv.problems.vm.solvers.annealing import anneal
 from allocenv.problems.vm.solvers.baselines import filter_score, pop, vector_packing
@@ -68,10 +68,15 @@ def _best_fit(problem: VMRescheduling, cluster: Cluster, options: SolverOptions)
 
 def _solve_by_best_fit(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> Solution:
     """Follow the rule. With many sizes of VM it takes quadratic time, so a large cluster is divided."""
-    solver = as_solver("best_fit", _best_fit)
-    if is_large(problem):
-        solver = Divided(solver, max_rounds=1)
+    solver = Divided(_best_fit_on_part, max_rounds=1) if is_large(problem) else as_solver("best_fit", _best_fit)
     return solver(problem, cluster, options)
+
+
+def _best_fit_on_part(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> Solution:
+    """Return the rule's plan without replaying it. `Divided` does that, and compares it with the start."""
+    moves = _best_fit(problem, cluster, options)
+    objective = objective_of(cluster.after_moves(moves.tolist()), problem.compiled_objective)
+    return Solution(actions_of(problem, moves), objective)
 
 
 def _fewest_first(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
