@@ -15,6 +15,8 @@ from allocenv.core.types import Array
 FAR_BEHIND = 2.0
 MIN_RARITY = 3.0
 
+NOT_SIGNIFICANT = "*"
+
 
 class WorstInstance(NamedTuple):
     """An instance on which a method is far behind a baseline. Such a rare loss widens the interval, and hides there."""
@@ -47,6 +49,28 @@ def in_percent(difference: Interval, baseline_cost: float, objective: ObjectiveL
         return None
     mean, *ends = (objective.natural(100 * value / abs(baseline_cost)) for value in difference)
     return Interval(mean, *sorted(ends))
+
+
+def format_difference(difference: Interval | float, baseline_cost: float) -> str:
+    """Return a difference of costs as a percentage of the baseline's, with a word, such as `3.6% ± 1.2 better`.
+
+    The difference is the method's cost minus the baseline's. `NOT_SIGNIFICANT` follows if its interval includes zero.
+    A baseline of zero has no percentages, so the difference then keeps the objective's unit.
+    """
+    if not isinstance(difference, Interval):
+        difference = Interval(difference, math.nan, math.nan)
+
+    has_interval = math.isfinite(difference.margin)
+    if difference.mean == 0 and not (has_interval and difference.margin):
+        return "equal"
+
+    scale, unit = (100 / abs(baseline_cost), "%") if baseline_cost else (1.0, "")
+    size = scale * abs(difference.mean)
+    decimals = decimals_for([size]) if not unit else 2 if size < 0.05 else 1
+
+    margin = f" ± {format_number(scale * difference.margin, decimals)}" if has_interval else ""
+    mark = NOT_SIGNIFICANT if has_interval and difference.low <= 0 <= difference.high else ""
+    return f"{format_number(size, decimals)}{unit}{margin} {'better' if difference.mean < 0 else 'worse'}{mark}"
 
 
 def format_margin(interval: Interval, decimals: int) -> str:
