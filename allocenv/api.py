@@ -210,6 +210,7 @@ def evaluate(
     animate: bool = False,
     save: bool = False,
     show: bool = False,
+    details: bool = False,
     progress: bool = True,
     processes: int | None = None,
     engine: str = "local",
@@ -243,8 +244,7 @@ def evaluate(
         seconds: the time limit per search and instance, measured in work done rather than wall time. Agents and
             one-pass heuristics have none.
         out: the output folder for results.json, rows.csv, table.md and pictures, with a subfolder for each of several
-            settings. Until the end, rows.partial.csv holds the rows that are finished. Only on a built-in problem does
-            an interrupted evaluation resume. A folder with results of other agents or other data is refused.
+            settings. A folder that holds an evaluation is refused. On a built-in problem, an interrupted one resumes.
         limit: the number of instances to use. A generated set draws more if needed, and keeps its first ones.
             Without a search, a generated `test` has at least 100 on a built-in problem, and up to 400 on yours.
         reference: the baseline for paired differences; by default the best heuristic.
@@ -257,6 +257,7 @@ def evaluate(
         animate: whether to also save your best agent's first episode as a GIF. Requires `out`.
         save: whether the results of runs go into `~evaluations` in their problem's folder, if there is no `out`.
         show: whether to print the table, even if its files cannot be written.
+        details: whether to print it with the scores, the times, the problem's own columns and all notes.
         progress: whether to show a progress bar.
         processes: the number of parallel processes on this machine (default: 1). Workers get the classes and functions
             of your script or notebook, but not what it has changed in imported modules.
@@ -344,7 +345,7 @@ def evaluate(
         folders = folders_in(jobs, _expanded(out))
     elif save:
         folders = list(map(folder_beside_runs, subjects, jobs))
-    return run_jobs(jobs, engine_options, reference, folders, animate, show)
+    return run_jobs(jobs, engine_options, reference, folders, animate, show or details, details)
 
 
 def benchmark(

@@ -420,7 +420,7 @@ def test_an_exact_solver_says_when_it_has_run_out_of_time():
     hurried = allocenv.evaluate("vm", against="exact", instances="pods", limit=1, seconds=0.001)
     unhurried = allocenv.evaluate("vm", against="exact", limit=1, seconds=5, n_pms=6)
 
-    assert "exact ran out of time in 1 of 1 runs" in str(hurried)
+    assert "exact ran out of time in 1 of 1 runs" in hurried.to_markdown()
     assert "out of time" not in str(unhurried)
 
 

@@ -3,9 +3,11 @@
 The properties of the recommendation are in `tests/evaluation/test_recommendation.py`.
 """
 
+import re
 import shutil
 from contextlib import contextmanager
 from dataclasses import replace
+from itertools import product
 from pathlib import Path
 from tempfile import mkdtemp
 
@@ -21,7 +23,9 @@ from allocenv.agents.config.toml import format_toml
 from allocenv.agents.engines.fine_tuning import adapt
 from allocenv.agents.loading.export import export_run
 from allocenv.cli.options import parse_settings
+from allocenv.evaluation.analysis.advice import describe_recommendation
 from allocenv.evaluation.analysis.recommendation import recommend
+from allocenv.evaluation.running.job import BUILT_IN_PREFIX
 from allocenv.problems.registry import PROBLEMS, built_in_names, split_form
 from allocenv.tools.registry import planners_params
 from tests.support import own_inputs
@@ -212,13 +216,61 @@ def check_two_rounds(problem, rounds):
             assert recommend(results).method is None
 
     on_first_test = allocenv.evaluate(second, instances=first.best.data.test, against="naive,rule", save=True)
-    assert recommend(on_first_test).method is not None
+    assert recommend(on_first_test).baseline is not None
     assert {file: file.read_bytes() for file in kept_files} == kept_files
 
     with pytest.raises(allocenv.UserError, match="holds a run on other data"):
         train(problem, second_data, {"name": first.best.folder.name}, resume=False)
     with pytest.raises(allocenv.UserError, match="would be lost"):
         allocenv.evaluate(second, out=first.evaluations[first.best.problem].folder)
+
+
+#: Names that look like a role, a search or a baseline
+LOADED_NAMES = [
+    "initial",
+    "initial agent",
+    "pretrained",
+    "naive",
+    "heuristic",
+    "random",
+    "linear",
+    "mine_beam",
+    "oracle_x",
+]
+
+
+@pytest.mark.slow
+def test_renaming_an_agent_changes_no_figure_and_no_verdict(tmp_path):
+    days = own_inputs.write_days(tmp_path / "days", range(6))
+
+    def untrained(observation):
+        return int(observation["action_mask"].nonzero()[0][-1])
+
+    def outcome(name, agent):
+        results = allocenv.evaluate("missions", {name: agent}, instances=days, against="naive,rule,random")
+        table = results.to_pandas().drop(columns="seconds").reset_index(drop=True)
+        advice = describe_recommendation(results, names={name: "AGENT"}).replace(BUILT_IN_PREFIX, "")
+        return table.to_csv(), advice
+
+    expected = {agent: outcome("mine", agent) for agent in ("missions_two_stage", untrained)}
+    for name, agent in product(LOADED_NAMES, expected):
+        assert outcome(name, agent) == expected[agent]
+
+
+@pytest.mark.slow
+def test_a_quick_look_replaces_nothing_and_compare_shows_the_largest_evaluation(tmp_path, succeeds):
+    with in_new_folder(tmp_path):
+        run = train("missions", write_input("missions", "days"))
+        saved = run.evaluations[run.best.problem].folder / "results.json"
+        content = saved.read_bytes()
+
+        quick_look = allocenv.evaluate(run, limit=1, save=True)
+        allocenv.evaluate(run, save=True)
+
+        assert saved.read_bytes() == content
+        assert len(list(Path("runs").rglob("results.json"))) == 3
+        assert re.findall(r"on (\d+) instances? of", succeeds("compare", "runs")) == ["2"]
+        assert "on 1 instance of" in succeeds("compare", quick_look.folder)
 
 
 @pytest.mark.slow

@@ -54,6 +54,9 @@ class Agent(ABC):
     lacks_stop_rule: bool = False
     #: The checkpoint that the weights were read from; None unless the agent comes from a run folder.
     checkpoint: CheckpointInfo | None = None
+
+    #: Whether an evaluation shows it as the start from which another agent was fine-tuned.
+    is_initial = False
     #: How the agent was trained; None for a function, or a model from elsewhere.
     training_record: TrainingRecord | None = None
 

@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from allocenv.cli.options import Reference
+from allocenv.cli.options import Details, Reference
 
 DEFAULT_REPORT = Path("out/report.html")
 
@@ -16,6 +16,7 @@ def compare_command(
         typer.Argument(help="Output folders of `allocenv evaluate`, `train` or `tune`, or their parents."),
     ],
     reference: Reference = None,
+    details: Details = False,
     html: Annotated[
         Path, typer.Option(help="HTML report. Learning curves are also written beside it, as PDF and CSV.")
     ] = DEFAULT_REPORT,
@@ -27,4 +28,4 @@ def compare_command(
     """Turn runs and evaluations into tables, curves and a report."""
     from allocenv.evaluation.report.compare import compare_folders
 
-    compare_folders(runs, reference, html, markdown, latex)
+    compare_folders(runs, reference, html, markdown, latex, details)

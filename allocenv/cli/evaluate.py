@@ -35,6 +35,7 @@ def evaluate_episodes(
     engine: options.Engine = "local",
     address: options.Address = None,
     reference: options.Reference = None,
+    details: options.Details = False,
     out: options.Out = None,
     animate: options.Animate = False,
 ) -> None:
@@ -64,6 +65,7 @@ def evaluate_episodes(
         animate=animate,
         save=True,
         show=True,
+        details=details,
         processes=processes,
         engine=engine,
         address=address,
@@ -72,10 +74,7 @@ def evaluate_episodes(
 
     evaluations = [results] if isinstance(results, allocenv.Results) else list(results.problems.values())
     if folders := [out] if out else [each.folder for each in evaluations if each.folder]:
-        where = f"Written: {folders[0]}" if len(folders) == 1 else "The results are saved next to the runs"
-        typer.echo(f"{where}. For a report with charts, run: {_compare_command(folders, problems_or_runs)}")
-    elif len(evaluations) > 1:
-        typer.echo("To keep every baseline's results and the pictures for a report, add --out FOLDER.")
+        typer.echo(f"Charts and details: {_compare_command(folders, problems_or_runs)}")
 
     if any(map(_has_invalid_results, evaluations)):
         raise typer.Exit(1)

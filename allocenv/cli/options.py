@@ -31,8 +31,11 @@ Out = Annotated[
     Path | None,
     typer.Option(
         help="Folder for results.json, rows.csv, table.md and plots (default for runs: ~evaluations, beside them). "
-        "An interrupted evaluation leaves its finished rows in rows.partial.csv. On a built-in problem, it resumes."
+        "It must not hold an earlier evaluation."
     ),
+]
+Details = Annotated[
+    bool, typer.Option("--details", help="Also print the scores, the times, the problem's own metrics and all notes.")
 ]
 Reference = Annotated[
     str | None, typer.Option(help="The method that all others are compared with (default: the best heuristic).")

@@ -1,6 +1,7 @@
 """The kinds of method that a table tells apart."""
 
 YOURS = "yours"
+INITIAL = "initial"
 NAIVE = "naive"
 RULE = "rule"
 SEARCH = "search"
@@ -13,6 +14,7 @@ PUBLISHED = "published"
 
 DESCRIPTIONS = {
     YOURS: "your agent",
+    INITIAL: "the agent of yours that was fine-tuned",
     NAIVE: "the simplest sensible baseline",
     RULE: "a policy without a network: a formula, or a trained linear policy",
     SEARCH: "tries many plans within the time limit",
@@ -44,17 +46,12 @@ def label(kind: str) -> str:
     return "heuristic" if kind == RULE else kind
 
 
-def is_search(method: str, kind: str) -> bool:
-    """Return whether a method is meant to go on until its time is up."""
-    return kind in ANYTIME or agent_of(method) != method
-
-
 def search_row(agent: str, search: str) -> str:
     """Return the name of the row for one of an agent's `AGENT_SEARCHES`."""
     return f"{agent}_{search}"
 
 
 def agent_of(method: str) -> str:
-    """Return the agent behind a `search_row`, and any other name as it is."""
+    """Return the agent behind a baseline that is a `search_row`, and any other baseline's name as it is."""
     agent, _, search = method.rpartition("_")
     return agent if agent and search in AGENT_SEARCHES else method

@@ -10,10 +10,27 @@ from allocenv.core import IntArray
 from allocenv.core.reporting.differences import in_percent
 from allocenv.core.reporting.statistics import Interval
 from allocenv.core.solving.replay import replay
+from allocenv.evaluation.analysis.advice import describe_recommendation
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, row_gaps, summarize
-from allocenv.evaluation.tables.overview import OverviewRow, markdown_overview, overview_rows, print_evaluations
-from allocenv.evaluation.tables.text import markdown_table, print_table
+from allocenv.evaluation.tables.overview import (
+    OverviewRow,
+    markdown_overview,
+    overview_of_all,
+    overview_rows,
+    print_evaluations,
+    remarks,
+)
+from allocenv.evaluation.tables.text import (
+    cautions,
+    describe_warnings,
+    html_table,
+    markdown_table,
+    print_table,
+    short_notes,
+    short_rows,
+    table_title,
+)
 from allocenv.utils.display.console import printed_text
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import ArgumentError, UserError
@@ -34,6 +51,14 @@ class Results(ResultData):
 
     def __repr__(self) -> str:
         return _without_padding(printed_text(lambda console: print_table(self, console=console)))
+
+    def _repr_html_(self) -> str:
+        """Return the table for a notebook."""
+        rows = short_rows(self)
+        texts = [[cell.full_text for cell in row] for row in rows]
+        warnings = [f"Warning: {warning}" for warning in describe_warnings(self)]
+        notes = [" ".join(short_notes(self)), *cautions(self), *warnings, describe_recommendation(self)]
+        return html_table(table_title(self), [cell.header for cell in rows[0]], texts, notes)
 
     def to_markdown(self) -> str:
         """Return the table as Markdown, followed by how it was measured."""
@@ -68,7 +93,7 @@ class Results(ResultData):
         return table.assign(gap=row_gaps(final, final.rows))
 
     def plan(self, method: str, instance: str, *, run: int = 0, seed: int | None = None) -> IntArray:
-        """Return a method's decisions on an instance, [n, 2]: each is an item (slot) and its place (placement).
+        """Return a method's decisions on an instance, [n, 2]: each is an item and its bin.
 
         Args:
             method: one of `methods`.
@@ -153,6 +178,12 @@ class ResultsByProblem:
 
     def __repr__(self) -> str:
         return _without_padding(printed_text(lambda console: print_evaluations(console, list(self.problems.values()))))
+
+    def _repr_html_(self) -> str:
+        """Return the table for a notebook."""
+        evaluations = list(self.problems.values())
+        overview = overview_of_all(evaluations)
+        return html_table("", overview.headers, overview.rows, [" ".join(overview.legend), *remarks(evaluations)])
 
     def to_markdown(self) -> str:
         """Return the table as Markdown."""

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import allocenv
 from allocenv.core.reporting.differences import format_objective
-from allocenv.evaluation.tables.overview import overview_rows, verdict_text
+from allocenv.evaluation.tables.overview import difference_text, overview_rows
 from allocenv.utils.code.provenance import machine, provenance
 from allocenv.utils.errors import is_bug, one_line
 from allocenv.utils.files.io import write_atomically
@@ -52,7 +52,7 @@ def result_cells(run: Path) -> list[str]:
 
     objectives = [format_objective(each.objective.mean, results.objective_label) for each in (row.agent, row.reference)]
     remark = "" if allocenv.load(run).checkpoint.step > 0 else "; failed: the initial weights were best"
-    return [*objectives, verdict_text(row) + remark]
+    return [*objectives, difference_text(row) + remark]
 
 
 def main(folder: Path, steps: int | None) -> None:

@@ -10,6 +10,7 @@ Every stored table has to be kept current. For any other, paste what `evaluate` 
 
 import argparse
 import shlex
+import shutil
 import subprocess
 import sys
 from dataclasses import replace
@@ -57,7 +58,9 @@ def main() -> None:
         page = page_of(name)  # a missing mark should not wait for the end of a measurement
 
         if arguments.rerun:
-            subprocess.run([sys.executable, "-m", "allocenv", *stored_arguments(name)], cwd=ROOT, check=True)
+            command = [sys.executable, "-m", "allocenv", *stored_arguments(name)]
+            shutil.rmtree(STORED / name)  # `evaluate` replaces nothing, and git has the old results
+            subprocess.run(command, cwd=ROOT, check=True)
 
         replace_table(page, name, table_of(name))
         print(f"Written: {name} in {page.relative_to(ROOT)}")

@@ -137,14 +137,14 @@ def test_list_shows_the_problems_docstring(succeeds):
 @pytest.mark.slow
 def test_a_run_is_evaluated_and_compared_on_the_problem_and_its_subclass(run, packing, succeeds):
     evaluation = ("--agent", run, *EIGHT_ITEMS, "--limit", 2)
-    assert "bins used, lower is better" in succeeds("evaluate", PACKING, *evaluation, "--out", "base")
+    assert "bins used ↓" in succeeds("evaluate", PACKING, *evaluation, "--out", "base")
 
     test_fingerprints = set(json.loads(Path("base/results.json").read_text())["fingerprints"].values())
     assert test_fingerprints
     assert test_fingerprints.isdisjoint(map(fingerprint, Validation(packing).instances))
 
     out = succeeds("evaluate", FIT_PACKING, *evaluation, "--against", "best_fit", "--out", "subclass")
-    assert "test-v1: 2 instances" in out
+    assert "2 instances of test-v1" in out
 
     # The instances are the same, but a subclass is another problem, and keeps its own table.
     out = succeeds("compare", "base", "subclass", run, "--latex", "table.tex")
@@ -153,7 +153,7 @@ def test_a_run_is_evaluated_and_compared_on_the_problem_and_its_subclass(run, pa
 
     latex = Path("table.tex").read_text()
     assert latex.count(r"\begin{tabular}") == 2
-    assert latex.startswith(f"% {PACKING}, test-v1: 2 instances")
+    assert latex.startswith(f"% {PACKING}: bins used ↓, on 2 instances")
     assert "\nfirst\\_fit &  & $" in latex
 
 
@@ -170,7 +170,7 @@ def test_a_report_chooses_the_main_baselines_and_a_bound_is_printed():
 
     assert results.kinds == {"first_fit": "naive", "best_fit": "rule"}
     assert all(0 < results.bounds[row.instance] <= row.objective for row in results.rows)
-    assert "Bound: no method can have a mean objective below" in str(results)
+    assert "Bound: no method can have a mean objective below" in results.to_markdown()
 
 
 def test_an_unfinished_episode_is_never_the_best_checkpoint():

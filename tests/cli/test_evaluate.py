@@ -15,7 +15,7 @@ def test_evaluate_compares_and_writes_what_it_shows(cli, tmp_path):
     status, out, _ = cli(*arguments)
 
     assert status == 0
-    assert "vm, test-v1: 1 instance; fragment rate, lower is better" in " ".join(out.split())
+    assert "vm: fragment rate ↓, on 1 instance of test-v1" in " ".join(out.split())
 
     table = (tmp_path / "figures" / "table.md").read_text("utf-8")
     assert f"`allocenv {' '.join(arguments)}`; test-v1; 1 instance;" in table
@@ -54,8 +54,8 @@ def test_compare_shows_what_evaluations_wrote(cli, fails, tmp_path):
 
     table = (tmp_path / "found" / "table.md").read_text("utf-8")
     assert "## vm: test" in (tmp_path / "all.md").read_text("utf-8")
-    assert "difference to random" in (tmp_path / "all.md").read_text("utf-8")
-    assert "difference to greedy" in table
+    assert "vs. random" in (tmp_path / "all.md").read_text("utf-8")
+    assert "vs. greedy" in table
     assert "--reference: expected one of greedy, random" in fails("compare", "found", "--reference", "who")
     assert "results.json" in fails("compare", "nowhere")
 
@@ -65,7 +65,7 @@ def test_storage_and_budget_take_the_common_options_of_evaluate(cli):
     for problem in ("storage", "budget"):
         status, out, _ = cli("evaluate", problem, "--against", "random", "--limit", 1)
         assert status == 0
-        assert re.search(rf"{problem}, test-v\d+: 1 instance", out)
+        assert re.search(rf"{problem}: .*, on 1 instance of test-v\d", out)
 
 
 @pytest.mark.slow

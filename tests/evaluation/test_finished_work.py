@@ -1,6 +1,5 @@
 """An evaluation of a user's problem loses no finished work, whatever numbers it returns and wherever it fails."""
 
-import csv
 from dataclasses import replace
 from pathlib import Path
 
@@ -10,8 +9,6 @@ import pytest
 import allocenv
 from allocenv.evaluation.files.result_files import read_results
 from tests.support.machines import Machines, fastest
-
-PARTIAL_FILE = Path("out/rows.partial.csv")
 
 
 def first_machines(problem, times, options):
@@ -66,49 +63,6 @@ def test_numpys_numbers_are_taken_wherever_a_user_returns_a_number(succeeds):
 
     assert {"search", "exact", "published_paper"} <= set(read_results(Path("out")).methods)
     assert "out of time" not in out
-    assert not PARTIAL_FILE.exists()
-
-
-@pytest.mark.slow
-def test_training_takes_them_too(succeeds, caplog):
-    succeeds("train", f"{__name__}:InNumPy/cma_es", "--steps", 1, "--set", "train.figures=false")
-
-    assert "No baselines" not in caplog.text
-
-
-@pytest.mark.parametrize("failure", [ZeroDivisionError, KeyboardInterrupt])
-def test_the_finished_rows_are_shown_and_written_as_partial_but_never_reused(failure, monkeypatch, tmp_path, capsys):
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(Failing, "failure", failure)
-
-    with pytest.raises(failure):
-        allocenv.evaluate(Failing(), against="random", limit=8, out="out")
-
-    with PARTIAL_FILE.open(newline="") as file:
-        assert [row["instance"] for row in csv.DictReader(file)] == [f"test-{index}" for index in range(4)]
-    assert "PARTIAL test-v1: 4 instances" in " ".join(capsys.readouterr().err.split())
-    assert list(Path("out").iterdir()) == [PARTIAL_FILE]
-
-    monkeypatch.setattr(Failing, "failure", None)
-    results = allocenv.evaluate(Failing(unit=0.0), against="random", limit=8, out="out")
-
-    assert [row.objective for row in results.rows] == [0.0] * 8
-    assert not PARTIAL_FILE.exists()
-
-
-def test_the_rows_are_written_as_they_arrive_so_that_a_kill_leaves_them(monkeypatch, tmp_path):
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("allocenv.evaluation.files.partial_rows.MIN_PAUSE_SECONDS", 0.0)
-    has_file = []
-
-    class Watching(Machines):
-        def metrics(self, state, row):
-            has_file.append(PARTIAL_FILE.exists())
-            return super().metrics(state, row)
-
-    allocenv.evaluate(Watching(), against="random", limit=8, out="out")
-
-    assert any(has_file)
 
 
 def test_the_table_is_shown_before_it_is_saved(cli, monkeypatch, capsys):

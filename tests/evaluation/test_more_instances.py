@@ -1,12 +1,9 @@
-"""A limit above the size of a set, and the advice under an undecided verdict."""
+"""A limit above the size of a set."""
 
 import pytest
 
 import allocenv
 from allocenv.core.instances.instance_sets import take
-from allocenv.core.reporting.rows import Row
-from allocenv.evaluation.analysis.advice import advice_on_undecided
-from allocenv.evaluation.results import Results
 from allocenv.utils.hashing import fingerprint
 from tests.support.training import SMALL_PARAMS
 
@@ -50,7 +47,7 @@ def test_published_recordings_give_new_draws_and_keep_their_first_ones(name):
 
 @pytest.mark.slow
 def test_asking_for_100_instances_gives_100(succeeds):
-    assert "test-v1: 100 instances" in succeeds(*EVALUATE, "--limit", 100)
+    assert "100 instances of test-v1" in succeeds(*EVALUATE, "--limit", 100)
 
 
 def test_a_file_has_no_more_instances(succeeds):
@@ -59,7 +56,7 @@ def test_a_file_has_no_more_instances(succeeds):
     out = succeeds("evaluate", "vm", "--instances", "one.json", "--against", "greedy,look_ahead", "--limit", 30)
 
     assert "The limit is 30 instances, but this set has only 1." in out
-    assert "may not hold on other instances" in out
+    assert "gives no confidence interval" in out
     assert "--limit" not in out
 
 
@@ -67,22 +64,5 @@ def test_an_undecided_verdict_does_not_suggest_more_instances(succeeds):
     """To add instances until a difference is significant would produce false wins."""
     out = succeeds(*EVALUATE, "--against", "linear,look_ahead", "--limit", "2")
 
-    assert "undecided" in out
+    assert "Not significant" in out
     assert "--limit" not in out
-
-
-@pytest.mark.parametrize(("spread", "n_sentences"), [(0.01, 0), (0.5, 1)])
-def test_seeds_that_vary_too_much_get_their_own_advice(spread, n_sentences):
-    costs = {("rule", 0): 2.0, ("mine", 0): 1.0, ("mine", 1): 1.0 + spread}
-    rows = [
-        Row(method, f"i{index}", 3.0, cost, 0.0, 1, True, 0.1, 0.1, run=run)
-        for (method, run), cost in costs.items()
-        for index in range(8)
-    ]
-
-    advice = advice_on_undecided(Results("vm", "test", "cost", rows, {}), "rule")
-
-    expected = [
-        "For mine, the training seeds vary too much: train with --seeds 4.",
-    ]
-    assert advice == expected[:n_sentences]

@@ -10,17 +10,18 @@ from hypothesis import strategies as st
 from scipy.stats import ttest_1samp
 
 from allocenv.agents.files.runs import CheckpointInfo
+from allocenv.core.instances import origin
 from allocenv.core.reporting.rows import Row
-from allocenv.evaluation.analysis.recommendation import describe_recommendation, recommend
-from allocenv.evaluation.conclusion.answer import print_answer
+from allocenv.evaluation.analysis.advice import describe_recommendation
+from allocenv.evaluation.analysis.recommendation import recommend
 from allocenv.evaluation.report.html import SavedEvaluation, render_report
 from allocenv.evaluation.results import Results
-from allocenv.utils.display.console import printed_text
 
 #: The usable methods, from the simplest to the most laborious
 USABLE = {"greedy": "naive", "rule": "rule", "other_rule": "rule", "pretrained": "pretrained", "mine": "yours"}
 KINDS = USABLE | {"oracle_best": "oracle", "annealing": "search", "mine_beam": "yours"}
-EFFORT = {"greedy": 0, "rule": 0, "other_rule": 0, "pretrained": 1, "mine": 2}
+BASELINES = ("greedy", "rule", "other_rule")
+AGENTS = ("pretrained", "mine")
 
 FINE_TUNED = CheckpointInfo(True, 9, 9, 9, has_init=True, is_from_pretrained=True)
 
@@ -32,7 +33,13 @@ def results_of(**costs_by_method):
         for index, cost in enumerate(costs)
     ]
     kinds = {method: KINDS[method] for method in costs_by_method}
-    return Results("vm", "test", "cost", rows, kinds, naive="greedy", rules=("rule",))
+    results = Results("vm", "test", "cost", rows, kinds, naive="greedy", rules=("rule",), origin=origin.SUPPLIED)
+    return replace(results, searches={"mine_beam": "mine"})
+
+
+def around(mean, spread=0.01):
+    """Return the costs of three instances."""
+    return [mean - spread, mean, mean + spread]
 
 
 @st.composite
@@ -44,24 +51,41 @@ def cost_tables(draw):
     return {method: level + spread * rng.normal() + noise * rng.normal(size=n_instances) for method in KINDS}
 
 
-def is_clearly_lower(costs, other_costs):
+def lead_interval(costs, other_costs):
+    """Return the 95% interval of the lead, as a fraction of the other costs."""
     if len(costs) == 1:
-        return costs[0] <= other_costs[0] - 0.01 * abs(other_costs[0])
-    return costs.mean() < other_costs.mean() and ttest_1samp(costs - other_costs, 0).pvalue < 0.05
+        return -np.inf, np.inf
+    return np.array(ttest_1samp(other_costs - costs, 0).confidence_interval()) / abs(other_costs.mean())
 
 
 @given(cost_tables())
-def test_no_usable_row_is_clearly_ahead_of_the_recommended_one_and_a_tie_goes_to_the_simpler(costs):
-    chosen = recommend(results_of(**costs)).method.method
+def test_an_agent_needs_a_significant_lead_and_a_baseline_needs_every_gain_to_be_ruled_out(costs):
+    chosen = recommend(results_of(**costs)).method
 
-    def is_beaten(method):
-        return any(is_clearly_lower(costs[rival], costs[method]) for rival in USABLE)
+    baseline = min(BASELINES, key=lambda method: costs[method].mean())
+    leads = {agent: lead_interval(costs[agent], costs[baseline]) for agent in AGENTS}
+    best_agent = min(AGENTS, key=lambda method: costs[method].mean())
 
-    best_baseline = min((method for method in USABLE if EFFORT[method] == 0), key=lambda method: costs[method].mean())
-    assert chosen in USABLE
-    assert not is_beaten(chosen)
-    assert chosen == best_baseline or is_beaten(best_baseline)
-    assert all(costs[chosen].mean() <= costs[method].mean() for method in USABLE if EFFORT[method] <= EFFORT[chosen])
+    if all(low <= 0 and high < 0.01 for low, high in leads.values()):
+        assert chosen.method == baseline
+    elif leads[best_agent][0] > 0:
+        assert chosen.method in AGENTS
+    else:
+        assert chosen is None or chosen.method in AGENTS
+
+    if chosen is not None and chosen.method in AGENTS:
+        assert leads[chosen.method][0] > 0
+
+
+@given(cost_tables(), st.integers(0, 10**6), st.sampled_from([0.001, 0.05, 0.5]))
+def test_no_other_method_is_named_if_the_agent_leads_by_over_one_per_cent_on_every_instance(costs, seed, spread):
+    best_of_others = np.min([costs[method] for method in USABLE if method != "mine"], axis=0)
+    largest = np.abs([costs[method] for method in USABLE]).max(axis=0)
+    leads = 0.0101 + np.random.default_rng(seed).exponential(spread, len(largest))
+
+    chosen = recommend(results_of(**costs | {"mine": best_of_others - leads * largest})).method
+
+    assert chosen is None or chosen.method == "mine"
 
 
 @given(cost_tables(), st.sampled_from([{"warnings": {"mine": "TRAINED ON THESE"}}, {"validated": ("mine",)}]))
@@ -73,24 +97,79 @@ def test_an_unfair_test_names_nothing_and_says_why(costs, unfairness):
 
 
 @pytest.mark.parametrize(
-    ("mine", "pretrained", "sentence"),
+    ("mine", "pretrained", "advice"),
     [
-        (80, 92, "Fine-tuning helped: the new agent is 13.0% better than the pretrained agent. Use mine: it is 20.0%"),
-        (92, 92, "Fine-tuning did not help. Use the pretrained agent: it is 8.0% better than the heuristic rule."),
-        (91.5, 92, "Fine-tuning brought no clear gain. Use the pretrained agent: it is 8.0% better than the heuristic"),
         (
-            99.7,
-            120,
-            "Fine-tuning helped: the new agent is 16.9% better than the pretrained agent. "
-            "Use the heuristic rule, which is simpler: your agent is 0.3% better, but the difference counts as a tie.",
+            around(80, 1),
+            around(92),
+            "Fine-tuning helped: the new agent is 13.0% better than the pretrained agent. "
+            "Use mine: it is 20.0% better than the heuristic rule.",
         ),
-        (114, 110, "Fine-tuning did not help. Use the heuristic rule: your agent is 14.0% worse."),
+        (
+            around(92),
+            around(92),
+            "Fine-tuning did not help. Use the pretrained agent: it is 8.0% better than the heuristic rule.",
+        ),
+        (
+            around(90, 2),
+            around(92),
+            "The new agent is 2.2% better than the pretrained agent, which leaves open whether fine-tuning helped. "
+            "Use mine: it is 10.0% better than the heuristic rule.",
+        ),
+        (
+            around(99.8, 0.2),
+            around(100.1),
+            "Fine-tuning did not help. "
+            "Use the heuristic rule, which is simpler: your agent is 0.2% better, and the data rules out a gain of 1%.",
+        ),
+        (around(114, 1), around(110), "Fine-tuning did not help. Use the heuristic rule: your agent is 14.0% worse."),
     ],
 )
-def test_the_sentence_has_the_method_and_a_percentage(mine, pretrained, sentence):
-    results = results_of(greedy=[150], rule=[100], pretrained=[pretrained], mine=[mine])
+def test_the_advice_has_the_method_and_a_percentage(mine, pretrained, advice):
+    results = results_of(greedy=3 * [150], rule=3 * [100], pretrained=pretrained, mine=mine)
 
-    assert describe_recommendation(replace(results, checkpoints={"mine": (FINE_TUNED,)})).startswith(sentence)
+    assert describe_recommendation(replace(results, checkpoints={"mine": (FINE_TUNED,)})) == advice
+
+
+@pytest.mark.parametrize(
+    ("mine", "finding", "n_needed"),
+    [
+        ([80], "20.0% better than the heuristic rule, on a single instance", 10),
+        ([130], "30.0% worse than the heuristic rule, on a single instance", 10),
+        ([98.8, 93], "4.1% better than the heuristic rule, which is not significant on 2 instances", 10),
+        (10 * [90, 108], "1.0% better than the heuristic rule, which is not significant on 20 instances", 670),
+    ],
+)
+def test_with_too_little_data_the_advice_gives_the_lead_and_what_would_settle_it(mine, finding, n_needed):
+    rule = 100 + 1e-6 * np.arange(len(mine))
+    results = results_of(rule=rule, mine=mine)
+
+    assert describe_recommendation(results) == (
+        f"There is too little data to decide: mine is {finding}. "
+        f"To settle it, evaluate on about {n_needed} independent files, with --instances FOLDER."
+    )
+    assert describe_recommendation(replace(results, has_more=True)).endswith(f"with --limit {n_needed}.")
+
+
+def test_many_pieces_of_one_recording_or_many_seeds_are_too_little_data():
+    results = results_of(rule=3 * [100], mine=around(80))
+    one_instance = [replace(row, instance="i0", seed=int(row.instance[1])) for row in results.rows]
+
+    assert recommend(results).method.method == "mine"
+    assert recommend(replace(results, sources=dict.fromkeys(results.labels, "disk"))).method is None
+    assert recommend(replace(results, rows=one_instance)).method is None
+
+
+def test_more_seeds_are_advised_if_the_training_runs_differ_more_than_the_instances():
+    results = results_of(rule=3 * [100], mine=around(90))
+    second_run = [replace(row, run=1, objective=row.objective + 9) for row in results.rows if row.method == "mine"]
+
+    assert describe_recommendation(replace(results, rows=[*results.rows, *second_run])).endswith("with --seeds 4.")
+
+
+@pytest.mark.parametrize("data", [origin.SYNTHETIC, origin.REAL, origin.SEMI_SYNTHETIC])
+def test_our_own_test_sets_get_no_advice(data):
+    assert describe_recommendation(replace(results_of(rule=3 * [100], mine=around(80)), origin=data)) == ""
 
 
 def test_an_agent_is_not_recommended_from_a_table_without_the_heuristic():
@@ -98,19 +177,10 @@ def test_an_agent_is_not_recommended_from_a_table_without_the_heuristic():
 
 
 @pytest.mark.slow
-def test_train_evaluate_and_the_report_give_the_same_advice():
+def test_the_terminal_a_notebook_and_the_report_give_the_same_advice():
     results = results_of(greedy=[90, 91], rule=[100, 101], mine=[95, 96.01])  # two equal differences prove nothing
     sentence = "Use the naive baseline greedy: your agent is 5.5% worse"
 
-    assert sentence in printed_text(lambda console: print_answer(console, results, "two files", {"mine": "runs/mine"}))
     assert sentence in str(results)
+    assert sentence in results._repr_html_()
     assert sentence in render_report([SavedEvaluation(results, Path())])
-
-
-@pytest.mark.parametrize("rules", [("rule",), ()])
-def test_the_answer_has_a_caution_only_if_the_setting_has_no_heuristic(rules):
-    results = replace(results_of(greedy=[150], mine=[80], **{rule: [100] for rule in rules}), rules=rules)
-
-    answer = printed_text(lambda console: print_answer(console, results, "one file", {}))
-
-    assert ("no heuristic to compare with" in answer) == (not rules)

@@ -102,7 +102,7 @@ def test_the_command_prints_one_table_and_its_report_opens_with_that(runs, succe
     assert "look_ahead" in out
 
     _, *arguments = shlex.split(out.rpartition("charts, run: ")[2])
-    table = re.search(r"^problem .*Test instances per problem: 2", out, re.M | re.S)[0]
+    table = re.search(r"^problem .*Tested on synthetic data", out, re.M | re.S)[0]
     assert table in succeeds(*arguments)
 
     unfolded = re.sub(r"<details.*?</details>", "", Path("out/report.html").read_text("utf-8"), flags=re.S)

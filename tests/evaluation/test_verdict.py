@@ -174,7 +174,6 @@ def test_an_evaluation_names_a_rare_disaster():
     )
 
     assert "Caution: on its worst instance, 2 jobs, risky reaches 200.0, against 2.000 for fastest." in table
-    assert "To get a score, add naive,rule to --against." in table
 
 
 def test_a_rule_near_the_optimum_is_named_at_the_start_and_no_more_steps_are_advised(cli):

@@ -60,22 +60,17 @@ def format_difference(difference: Interval | float, baseline_cost: float) -> str
     if not isinstance(difference, Interval):
         difference = Interval(difference, math.nan, math.nan)
 
-    has_interval = math.isfinite(difference.margin)
-    if difference.mean == 0 and not (has_interval and difference.margin):
+    has_margin = math.isfinite(difference.margin)
+    if difference.mean == 0 and not (has_margin and difference.margin):
         return "equal"
 
     scale, unit = (100 / abs(baseline_cost), "%") if baseline_cost else (1.0, "")
     size = scale * abs(difference.mean)
     decimals = decimals_for([size]) if not unit else 2 if size < 0.05 else 1
 
-    margin = f" ± {format_number(scale * difference.margin, decimals)}" if has_interval else ""
-    mark = NOT_SIGNIFICANT if has_interval and difference.low <= 0 <= difference.high else ""
+    margin = f" ± {format_number(scale * difference.margin, decimals)}" if has_margin else ""
+    mark = NOT_SIGNIFICANT if difference.low <= 0 <= difference.high else ""
     return f"{format_number(size, decimals)}{unit}{margin} {'better' if difference.mean < 0 else 'worse'}{mark}"
-
-
-def format_margin(interval: Interval, decimals: int) -> str:
-    """Return ` ± ` and half the interval's width; nothing if it has no ends."""
-    return f" ± {format_number(interval.margin, decimals)}" if math.isfinite(interval.margin) else ""
 
 
 def format_objective(cost: float, objective: ObjectiveLabel) -> str:

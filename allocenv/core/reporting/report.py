@@ -37,7 +37,7 @@ class OwnTable(NamedTuple):
     rows: Sequence[Row]  # with any derived metrics that the columns need
     columns: tuple[Column, ...]
     caption: str
-    notes: Sequence[str]  # printed below the table
+    notes: Sequence[str]  # those that start with `Caution:` are always shown, and the others with the details
 
 
 class Report(NamedTuple):
@@ -46,8 +46,8 @@ class Report(NamedTuple):
     Args:
         baselines: (problem) -> the methods to show by default. Without it, all are shown.
         published: (instance) -> the objectives that other authors report for it, by method, with their natural sign.
-        notes: (problem, instances) -> what a reader must know about these instances to interpret the results.
-            Beside the table of several problems, only those that start with `Caution:` are shown.
+        notes: (problem, instances) -> the setting and what was assumed, which is printed below the table. Beside the
+            table of several problems, only those notes that start with `Caution:` are shown.
         excerpt: (instance) -> a short instance of the same kind, on which methods are compiled and checked for leakage.
         source: (instance) -> the name of the recording from which it was cut, if any. Intervals count each source once.
         curves: (state, row) -> series of numbers that describe a finished episode, for `draw`.

@@ -1,62 +1,141 @@
-"""Advice on a verdict that is `undecided` because the training seeds vary too much.
+"""The recommendation in words. `train`, `evaluate` and the report all print this."""
 
-We never suggest more test instances. Adding them until a difference becomes significant would produce false wins.
-"""
+import math
+from collections.abc import Mapping
 
-from collections.abc import Mapping, Sequence
-
-from allocenv.core.reporting.score import verdict
-from allocenv.evaluation.analysis.result_data import ResultData
-from allocenv.evaluation.analysis.summary import (
-    MethodSummary,
-    choose_reference,
-    featured_methods,
-    margin_over_trainings,
-    summarize,
+from allocenv.core.reporting.differences import format_difference
+from allocenv.core.reporting.statistics import TAIL
+from allocenv.evaluation import kinds
+from allocenv.evaluation.analysis.recommendation import (
+    MIN_GAIN,
+    Recommendation,
+    has_significant_lead,
+    may_gain,
+    recommend,
+    usable_methods,
 )
+from allocenv.evaluation.analysis.result_data import ResultData
+from allocenv.evaluation.analysis.summary import MethodSummary, difference_between, margin_over_trainings
+
+STANDARD_ERRORS = 2.8  # a difference of this size is found four times in five
+MIN_SUGGESTED_INSTANCES = 10  # with fewer, even a lead of several per cent is often not significant
+MAX_SUGGESTED_INSTANCES = 10_000
 
 
-def advice_on_undecided(results: ResultData, reference: str | None = None) -> list[str]:
-    """Return a sentence that names the methods with too few training seeds for a verdict, if there are any."""
+def describe_recommendation(results: ResultData, names: Mapping[str, str] | None = None) -> str:
+    """Return the advice; nothing unless the table has one of the user's agents, on the user's own data or problem.
+
+    Args:
+        results: the results of all methods.
+        names: what to call some of the rows, such as a run by its folder.
+    """
+    if not results.is_own_data or kinds.YOURS not in results.kinds.values():
+        return ""
+
     results = results.final()
-    reference = choose_reference(results, reference)
-    return _advice_on_seeds(_seeds_needed(results, reference, _undecided(summarize(results, reference))))
+    recommendation = recommend(results)
+    if recommendation.reason:
+        return f"No method can be recommended, since {recommendation.reason}."
+    if recommendation.baseline is None:
+        return ""
+
+    wording = _Wording(results, names or {})
+    return f"{wording.fine_tuning()} {wording.choice(recommendation, recommendation.baseline)}".strip()
 
 
-def advice_on_undecided_agents(evaluations: Sequence[tuple[str, ResultData]], reference: str | None) -> list[str]:
-    """Return the same advice once for the `featured_methods` of several evaluations, each of which has a label."""
-    seeds_by_problem = {}
-    for label, results in evaluations:
-        results = results.final()
-        own_reference = choose_reference(results, reference if reference in results.methods else None)
+class _Wording:
+    """The sentences about one evaluation."""
 
-        featured = featured_methods(results, own_reference)
-        undecided = _undecided([summary for summary in featured if summary.kind == featured[0].kind])
-        if seeds_by_method := _seeds_needed(results, own_reference, undecided):
-            seeds_by_problem[label] = max(seeds_by_method.values())
+    def __init__(self, results: ResultData, names: Mapping[str, str]) -> None:
+        self.results = results
+        self.names = names
+        self.best_by_kind = {summary.kind: summary for summary in reversed(usable_methods(results))}
 
-    return _advice_on_seeds(seeds_by_problem)
+    def choice(self, recommendation: Recommendation, baseline: MethodSummary) -> str:
+        """Return the sentences that name the method and its lead, or say what would settle the choice."""
+        chosen, contender = recommendation.method, recommendation.contender
+        if contender is None:
+            return f"Use {self._name(baseline)}, since your agent has invalid plans."
+
+        lead = self._lead(contender, baseline)
+        if chosen is None:
+            finding = f"There is too little data to decide: {self._name(contender)} is {lead}"
+            return f"{finding}, {self._doubt()}. {self._remedy(contender, baseline)}"
+        if chosen is contender:
+            return f"Use {self._name(chosen)}: it is {lead}."
+
+        agent = self.best_by_kind.get(kinds.YOURS, contender)
+        finding = f"{'your agent' if agent.kind == kinds.YOURS else self._name(agent)} is {_difference(agent, chosen)}"
+        if has_significant_lead(self.results, chosen, agent):
+            return f"Use {self._name(chosen)}: {finding}."
+        return (
+            f"Use {self._name(chosen)}, which is simpler: {finding}, and the data rules out a gain of {MIN_GAIN:.0%}."
+        )
+
+    def fine_tuning(self) -> str:
+        """Return a sentence on whether fine-tuning has helped the user's best agent, if that is fine-tuned."""
+        agent = self.best_by_kind.get(kinds.YOURS)
+        checkpoints = self.results.checkpoints.get(agent.method, ()) if agent else ()
+        if agent is None or not checkpoints or not checkpoints[0].has_init:
+            return ""
+        if all(checkpoint.step == 0 for checkpoint in checkpoints):
+            return "Fine-tuning did not help."
+
+        start = self.best_by_kind.get(kinds.PRETRAINED if checkpoints[0].is_from_pretrained else kinds.INITIAL)
+        if start is None:
+            return ""
+        if has_significant_lead(self.results, agent, start):
+            return f"Fine-tuning helped: the new agent is {self._lead(agent, start)}."
+        if may_gain(self.results, agent, start):
+            return f"The new agent is {self._lead(agent, start)}, which leaves open whether fine-tuning helped."
+        return "Fine-tuning did not help."
+
+    def _doubt(self) -> str:
+        n_instances = self.results.n_independent
+        unit = "recording" if n_instances < len(self.results.labels) else "instance"
+        return f"on a single {unit}" if n_instances == 1 else f"which is not significant on {n_instances:,} {unit}s"
+
+    def _remedy(self, agent: MethodSummary, baseline: MethodSummary) -> str:
+        """Return the sample that would probably settle the choice.
+
+        It names one size, since adding instances until a difference is significant would produce false wins.
+        """
+        from scipy.special import stdtrit
+
+        results = self.results
+        difference = difference_between(results, agent.method, baseline.method)
+
+        # The interval has to exclude either zero or `MIN_GAIN`, whichever is further from the lead.
+        distance = max(-difference.mean, difference.mean + MIN_GAIN * abs(baseline.objective.mean))
+        if margin_over_trainings(results, agent.method, baseline.method) > distance:
+            return f"The training seeds vary too much, so train with --seeds {2 * results.n_runs(agent.method)}."
+
+        n_instances = results.n_independent
+        n_needed = 2 * n_instances
+        if n_instances > 1 and math.isfinite(difference.margin) and distance > 0:
+            standard_error = difference.margin / stdtrit(n_instances - 1, 1 - TAIL)
+            n_needed = max(n_needed, math.ceil(n_instances * (STANDARD_ERRORS * standard_error / distance) ** 2))
+        n_needed = min(max(n_needed, MIN_SUGGESTED_INSTANCES), MAX_SUGGESTED_INSTANCES)
+        n_needed = round(n_needed, 2 - len(str(n_needed)))
+
+        if results.has_more:
+            return f"To settle it, evaluate once more with --limit {n_needed}."
+        return f"To settle it, evaluate on about {n_needed:,} independent files, with --instances FOLDER."
+
+    def _name(self, summary: MethodSummary) -> str:
+        if summary.method in self.names:
+            return self.names[summary.method]
+        if summary.kind == kinds.PRETRAINED:
+            return "the pretrained agent" + ("" if summary.method == kinds.PRETRAINED else f" {summary.method}")
+        if summary.kind in (kinds.YOURS, kinds.INITIAL):
+            return summary.method
+        return f"the {'naive baseline' if summary.kind == kinds.NAIVE else 'heuristic'} {summary.method}"
+
+    def _lead(self, summary: MethodSummary, other: MethodSummary) -> str:
+        """Return a difference such as `8.0% better than the heuristic heat`."""
+        relation = "to" if summary.objective.mean == other.objective.mean else "than"
+        return f"{_difference(summary, other)} {relation} {self._name(other)}"
 
 
-def _undecided(summaries: Sequence[MethodSummary]) -> list[MethodSummary]:
-    return [summary for summary in summaries if summary.is_compared and verdict(summary.difference) == "undecided"]
-
-
-def _seeds_needed(results: ResultData, reference: str, undecided: Sequence[MethodSummary]) -> dict[str, int]:
-    """Return a larger number of training seeds for each method whose seeds vary more than the difference."""
-    names = [
-        summary.method
-        for summary in undecided
-        if margin_over_trainings(results, summary.method, reference) > abs(summary.difference.mean)
-    ]
-    if not names:
-        return {}
-    return {name: 2 * results.n_runs(name) for name in (*names, reference) if results.n_runs(name) > 1}
-
-
-def _advice_on_seeds(seeds_by_name: Mapping[str, int]) -> list[str]:
-    if not seeds_by_name:
-        return []
-
-    n_seeds = max(seeds_by_name.values())
-    return [f"For {', '.join(seeds_by_name)}, the training seeds vary too much: train with --seeds {n_seeds}."]
+def _difference(summary: MethodSummary, other: MethodSummary) -> str:
+    return format_difference(summary.objective.mean - other.objective.mean, other.objective.mean)

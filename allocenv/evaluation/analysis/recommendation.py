@@ -1,60 +1,63 @@
-"""Which method of an evaluation to use. `train`, `evaluate` and the report only put this result into words."""
+"""Which method of an evaluation to use: an agent, a simpler method, or neither, since there is too little data.
 
-from collections.abc import Iterator, Mapping, Sequence
+A difference that is not significant never counts as a tie. Only an interval that rules out a gain does.
+"""
+
+import math
+from collections.abc import Sequence
 from dataclasses import dataclass
 
-from allocenv.core.reporting.decimals import decimals_to_show, format_number
-from allocenv.core.reporting.score import verdict
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.result_data import ResultData
-from allocenv.evaluation.analysis.summary import MethodSummary, difference_between, has_interval, summarize
+from allocenv.evaluation.analysis.summary import MethodSummary, difference_between, summarize
 
-TIE_SHARE = 0.01  # without a confidence interval, a smaller relative difference is a tie
+MIN_GAIN = 0.01  # a smaller relative gain is not worth a more laborious method
 
-INITIAL = "initial"  # the row of the user's own agent that a run has fine-tuned
-
-# The usable methods, from the simplest choice to the most laborious
-_BASELINE, _PRETRAINED, _INITIAL, _NEW = range(4)
-_EFFORT_BY_KIND = {kinds.NAIVE: _BASELINE, kinds.RULE: _BASELINE, kinds.PRETRAINED: _PRETRAINED, kinds.YOURS: _NEW}
+BASELINES = (kinds.NAIVE, kinds.RULE)
+AGENTS = (kinds.PRETRAINED, kinds.INITIAL, kinds.YOURS)  # from the simplest choice to the most laborious
 
 
 @dataclass(frozen=True)
 class Recommendation:
-    """The method to use, or the reason why none can be named.
+    """The method to use, if one can be named.
 
     Attributes:
-        method: its summary; None if the test is unfair, or if the table has too little to compare.
+        method: its summary; None if the test is unfair, the table lacks the heuristic, or there is too little data.
         reason: why the test is unfair; otherwise empty.
+        baseline: the best of the naive baseline and the heuristics; None if nothing was compared.
+        contender: the agent that stands against that baseline; None if there is no valid one.
     """
 
     method: MethodSummary | None
     reason: str = ""
+    baseline: MethodSummary | None = None
+    contender: MethodSummary | None = None
 
 
 def recommend(results: ResultData) -> Recommendation:
-    """Return the simplest usable method that no other is clearly ahead of.
+    """Return an agent whose lead over the best baseline is significant, or that baseline if no agent can gain 1%.
 
-    A heuristic or the naive method is simpler than the pretrained agent, and that is simpler than the user's own.
-    Searches and oracles play under other terms, and are left out.
+    Of several such agents, the simplest is taken on which no other can gain 1%. Searches and oracles play under other
+    terms, and are left out.
     """
     results = results.final()
     if reason := _why_unfair(results):
         return Recommendation(None, reason)
 
     usable = usable_methods(results)
-    best_by_effort = _best_by_effort(usable)
+    baseline = next((summary for summary in usable if summary.kind in BASELINES), None)
+    agents = [summary for summary in usable if summary.kind in AGENTS]
+    if baseline is None or not set(results.rules) <= set(results.methods):
+        return Recommendation(None)
 
-    # A method that takes more effort has to be ahead of all simpler ones on average.
-    candidates: list[MethodSummary] = []
-    for _, summary in sorted(best_by_effort.items()):
-        if not candidates or summary.objective.mean < candidates[-1].objective.mean:
-            candidates.append(summary)
+    for agent in sorted(agents, key=lambda agent: AGENTS.index(agent.kind)):
+        better_agents = [other for other in agents if other.objective.mean < agent.objective.mean]
+        if has_significant_lead(results, agent, baseline) and not _open_rivals(results, better_agents, agent):
+            return Recommendation(agent, baseline=baseline, contender=agent)
 
-    for candidate in candidates:
-        if not any(is_clearly_ahead(results, rival, candidate) for rival in usable):
-            lacks_heuristic = _BASELINE not in best_by_effort or not set(results.rules) <= set(results.methods)
-            return Recommendation(None if lacks_heuristic and _effort(candidate) != _BASELINE else candidate)
-    return Recommendation(None)
+    if open_rivals := _open_rivals(results, agents, baseline):
+        return Recommendation(None, baseline=baseline, contender=open_rivals[0])
+    return Recommendation(baseline, baseline=baseline, contender=agents[0] if agents else None)
 
 
 def usable_methods(results: ResultData) -> list[MethodSummary]:
@@ -62,36 +65,25 @@ def usable_methods(results: ResultData) -> list[MethodSummary]:
     usable = [
         summary
         for summary in summarize(results)
-        if summary.valid and summary.kind in _EFFORT_BY_KIND and not kinds.is_search(summary.method, summary.kind)
+        if summary.valid and summary.kind in BASELINES + AGENTS and not results.is_search(summary.method)
     ]
     return sorted(usable, key=lambda summary: (summary.objective.mean, summary.kind == kinds.NAIVE))
 
 
-def is_clearly_ahead(results: ResultData, first: MethodSummary, second: MethodSummary) -> bool:
-    """Return whether the confidence interval shows a lead or, without an interval, whether that is at least 1%."""
+def has_significant_lead(results: ResultData, first: MethodSummary, second: MethodSummary) -> bool:
+    """Return whether the first method is better than the second, by the confidence interval over the instances."""
+    return results.n_independent > 1 and difference_between(results, first.method, second.method).high < 0
+
+
+def may_gain(results: ResultData, first: MethodSummary, second: MethodSummary) -> bool:
+    """Return whether the first method leads significantly, or the interval leaves room for a lead of `MIN_GAIN`."""
     difference = difference_between(results, first.method, second.method)
-    if has_interval(results, first.method, second.method):
-        return verdict(difference) == "better"
-
-    lead = -difference.mean
-    return lead > 0 and lead >= TIE_SHARE * abs(second.objective.mean)
+    largest_lead = -difference.low if results.n_independent > 1 else math.inf
+    return difference.high < 0 or largest_lead > MIN_GAIN * abs(second.objective.mean)
 
 
-def describe_recommendation(results: ResultData, names: Mapping[str, str] | None = None) -> str:
-    """Return the recommendation in words; nothing if the table has none of the user's agents.
-
-    Args:
-        results: the results of all methods.
-        names: what to call some of the rows, such as a run by its folder.
-    """
-    if kinds.YOURS not in results.kinds.values():
-        return ""
-
-    results = results.final()
-    recommendation = recommend(results)
-    if recommendation.method is None:
-        return f"No method can be recommended, since {recommendation.reason}." if recommendation.reason else ""
-    return " ".join(_Wording(results, recommendation.method, names or {}).sentences())
+def _open_rivals(results: ResultData, rivals: Sequence[MethodSummary], method: MethodSummary) -> list[MethodSummary]:
+    return [rival for rival in rivals if may_gain(results, rival, method)]
 
 
 def _why_unfair(results: ResultData) -> str:
@@ -101,81 +93,3 @@ def _why_unfair(results: ResultData) -> str:
         if method in results.validated:
             return f"the checkpoint of {method} was chosen on some of these instances"
     return ""
-
-
-def _effort(summary: MethodSummary) -> int:
-    return _INITIAL if summary.method == INITIAL else _EFFORT_BY_KIND[summary.kind]
-
-
-def _best_by_effort(usable: Sequence[MethodSummary]) -> dict[int, MethodSummary]:
-    """Return the best method at each level of effort, given the methods from best to worst."""
-    return {_effort(summary): summary for summary in reversed(usable)}
-
-
-class _Wording:
-    """The sentences that name a chosen method, and say by how much it differs from the one that matters."""
-
-    def __init__(self, results: ResultData, chosen: MethodSummary, names: Mapping[str, str]) -> None:
-        self.results = results
-        self.chosen = chosen
-        self.names = names
-        self.best_by_effort = _best_by_effort(usable_methods(results))
-
-    def sentences(self) -> Iterator[str]:
-        chosen, agent = self.chosen, self.best_by_effort.get(_NEW)
-        if remark := self._fine_tuning_remark():
-            yield remark
-
-        if _effort(chosen) != _BASELINE:
-            rivals = [self.best_by_effort[_BASELINE]]
-            if agent is not None and agent.method != chosen.method and not remark:
-                rivals.append(agent)
-            yield f"Use {self._name(chosen)}: it is {' and '.join(self._lead(chosen, rival) for rival in rivals)}."
-        elif agent is None:
-            yield f"Use {self._name(chosen)}, since your agent has invalid plans."
-        elif agent.objective.mean == chosen.objective.mean:
-            yield f"Use {self._name(chosen)}, which is simpler: your agent has the same result (0% difference)."
-        elif is_clearly_ahead(self.results, chosen, agent):
-            yield f"Use {self._name(chosen)}: your agent is {self._lead(agent, chosen, with_name=False)}."
-        else:
-            tie = "is not significant" if has_interval(self.results, agent.method, chosen.method) else "counts as a tie"
-            difference = self._lead(agent, chosen, with_name=False)
-            yield f"Use {self._name(chosen)}, which is simpler: your agent is {difference}, but the difference {tie}."
-
-    def _fine_tuning_remark(self) -> str:
-        """Return a sentence on whether fine-tuning has helped the user's best agent, if that is fine-tuned."""
-        agent = self.best_by_effort.get(_NEW)
-        checkpoints = self.results.checkpoints.get(agent.method, ()) if agent else ()
-        if agent is None or not checkpoints or not checkpoints[0].has_init:
-            return ""
-        if all(checkpoint.step == 0 for checkpoint in checkpoints):
-            return "Fine-tuning did not help."
-
-        start = self.best_by_effort.get(_PRETRAINED if checkpoints[0].is_from_pretrained else _INITIAL)
-        if start is None:
-            return ""
-        if is_clearly_ahead(self.results, agent, start):
-            return f"Fine-tuning helped: the new agent is {self._lead(agent, start)}."
-
-        is_ahead = agent.objective.mean < start.objective.mean
-        return "Fine-tuning brought no clear gain." if is_ahead else "Fine-tuning did not help."
-
-    def _name(self, summary: MethodSummary) -> str:
-        if summary.method in self.names:
-            return self.names[summary.method]
-        if summary.kind == kinds.PRETRAINED:
-            return "the pretrained agent" + ("" if summary.method == kinds.PRETRAINED else f" {summary.method}")
-        if summary.kind == kinds.YOURS:
-            return summary.method
-        return f"the {'naive baseline' if summary.kind == kinds.NAIVE else 'heuristic'} {summary.method}"
-
-    def _lead(self, summary: MethodSummary, other: MethodSummary, with_name: bool = True) -> str:
-        """Return a difference such as `8.0% better than the heuristic heat`."""
-        difference = summary.objective.mean - other.objective.mean
-        size, unit = abs(difference), ""
-        if other.objective.mean != 0:
-            size, unit = 100 * size / abs(other.objective.mean), "%"
-
-        amount = format_number(size, decimals_to_show(size, 1) if size >= 0.005 else 1) + unit
-        rival = "your agent" if _effort(other) == _NEW else self._name(other)
-        return f"{amount} {'better' if difference < 0 else 'worse'}" + (f" than {rival}" if with_name else "")

@@ -9,12 +9,14 @@ from typing_extensions import Self
 
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.core.instances.instance_sets import TEST
+from allocenv.core.instances.origin import GENERATED, SUPPLIED
 from allocenv.core.reporting.rows import Column, Row, methods_of
 from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.evaluation.kinds import ANYTIME
 
 SHOWS_EXCESS = "shows_excess"  # the entry of `details` by which a user's `lower_bound` gets a column
 METRIC_LABELS = "metric_labels"  # in `details`: see `Report.metric_labels`
-BACKGROUND = "background"  # the entry of `details` with the notes that files have, and that a terminal leaves out
+BACKGROUND = "background"  # the entry of `details` with the notes that only files and `--details` show
 
 
 @dataclass(frozen=True, repr=False)
@@ -44,6 +46,8 @@ class ResultData:
     name_ending: str = ""  # the parameters that tell this setting of the problem from others, such as `-n_pms=20`
     origin: str = ""  # where the instances come from, such as `synthetic data`
     validated: tuple[str, ...] = ()  # the methods whose checkpoints these instances have chosen; they get no verdict
+    searches: Mapping[str, str] = field(default_factory=dict)  # method -> the agent with which it searches
+    has_more: bool = False  # whether a higher limit would give more instances
 
     @property
     def name(self) -> str:
@@ -64,6 +68,16 @@ class ResultData:
     def labels(self) -> list[str]:
         """The labels of the instances, in order of appearance."""
         return list(dict.fromkeys(row.instance for row in self.rows))
+
+    @property
+    def n_independent(self) -> int:
+        """The number of instances, where those that were cut from one recording count once."""
+        return len({self.sources.get(label, label) for label in self.labels})
+
+    @property
+    def is_own_data(self) -> bool:
+        """Whether the instances come from the user's files or the user's problem, and not from one of our sets."""
+        return SUPPLIED in self.origin or GENERATED in self.origin
 
     @property
     def seeds(self) -> list[int]:
@@ -98,6 +112,10 @@ class ResultData:
         """Return how far a mean cost is above `mean_bound`, as a fraction of it; None if the table shows no excess."""
         bound = self.mean_bound
         return (mean_cost - bound) / abs(bound) if bound and self.shows_excess else None
+
+    def is_search(self, method: str) -> bool:
+        """Return whether a method is meant to go on until its time is up."""
+        return self.kinds.get(method) in ANYTIME or method in self.searches
 
     def n_runs(self, method: str) -> int:
         """Return the number of training runs evaluated for a method."""

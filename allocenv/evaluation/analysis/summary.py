@@ -142,16 +142,16 @@ def default_reference(results: ResultData) -> str:
 
     A win over a method that is worse than random play says nothing, so random play then takes its place.
     """
-    preferences = {kinds.RULE: 0, kinds.NAIVE: 0, kinds.YOURS: 2, kinds.ORACLE: 3}
+    preferences = {kinds.RULE: 0, kinds.NAIVE: 0, kinds.INITIAL: 2, kinds.YOURS: 2, kinds.ORACLE: 3}
 
     def rank(method: str) -> tuple[bool, int, float]:
         preference = preferences.get(results.kinds.get(method, kinds.RULE), 1)
         return not is_valid(results, method), preference, values_by_instance(results, method).mean()
 
     reference = best_rule(results) or min(results.methods, key=rank)
-    if is_valid(results, kinds.RANDOM):
-        return min(reference, kinds.RANDOM, key=lambda method: values_by_instance(results, method).mean())
-    return reference
+    naive_methods = [method for method in results.methods if results.kinds.get(method) == kinds.NAIVE]
+    random_play = [method for method in naive_methods if method.endswith(kinds.RANDOM) and is_valid(results, method)]
+    return min([reference, *random_play], key=lambda method: values_by_instance(results, method).mean())
 
 
 def best_rule(results: ResultData) -> str | None:
@@ -307,7 +307,7 @@ def _summarize_method(results: ResultData, method: str, reference: str, scale: S
         gap_iqm=float(interquartile_mean(existing_gaps, axis=0)) if len(existing_gaps) else math.nan,
         best_fraction=float(np.mean(valid & (is_best | (method_gaps <= GAP_TOLERANCE)))),
         n_proven=sum(row.proven for row in rows),
-        n_out_of_time=sum(_needed_more_time(row, kind) for row in rows),
+        n_out_of_time=sum(_needed_more_time(results, row) for row in rows),
         n_plans=len(rows),
         decisions=float(np.mean([row.decisions for row in rows])),
         wall=float(np.mean([row.wall for row in rows])),
@@ -317,10 +317,11 @@ def _summarize_method(results: ResultData, method: str, reference: str, scale: S
     )
 
 
-def _needed_more_time(row: Row, kind: str) -> bool:
-    if kind == kinds.EXACT:  # a user's solver keeps its own time, of which the counted clock knows nothing
+def _needed_more_time(results: ResultData, row: Row) -> bool:
+    # A user's solver keeps its own time, of which the counted clock knows nothing.
+    if results.kinds.get(row.method) == kinds.EXACT:
         return not row.proven and (row.out_of_time or row.wall >= USED_TIME_SHARE * row.limit)
-    return row.out_of_time and not kinds.is_search(row.method, kind)
+    return row.out_of_time and not results.is_search(row.method)
 
 
 def difference_between(results: ResultData, method: str, other: str) -> Interval:

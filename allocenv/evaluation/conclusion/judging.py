@@ -5,11 +5,13 @@ from collections.abc import Callable, Sequence
 
 from rich.console import Console
 
+from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.rivals import TrainedRun
 from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.files.sources import find_agent_files
-from allocenv.evaluation.analysis.recommendation import INITIAL
+from allocenv.agents.loading.load import load
+from allocenv.evaluation import kinds
 from allocenv.evaluation.conclusion.result import TrainResult
 from allocenv.evaluation.conclusion.text import print_validation
 from allocenv.evaluation.results import Results, ResultsByProblem
@@ -50,10 +52,15 @@ def _is_tested(run: TrainedRun) -> bool:
     return is_users_own and run.validation.has_baselines and not run.data.why_untestable
 
 
-def _initial_agent(config: RunConfig) -> dict[str, str] | None:
+def _initial_agent(config: RunConfig) -> dict[str, Agent] | None:
     """Return the user's earlier agent that a run of `--input` started from. It shows what the new round has gained."""
     if config.input is None or config.init is None or config.init in model_cards():
         return None
 
     files = find_agent_files(config.init)
-    return {INITIAL: config.init} if files is not None and files.kind != "sb3" else None
+    if files is None or files.kind == "sb3":
+        return None
+
+    agent = load(config.init)
+    agent.is_initial = True
+    return {f"{kinds.INITIAL} agent": agent}

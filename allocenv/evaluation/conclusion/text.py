@@ -13,14 +13,19 @@ from allocenv.agents.config.several import SECOND_LEARNER
 from allocenv.agents.engines.rivals import TrainedRun, best_of, run_labels
 from allocenv.agents.files.runs import without_seed
 from allocenv.agents.training.summary import ValidationSummary, objective_text, score_text
-from allocenv.evaluation.analysis.recommendation import INITIAL, TIE_SHARE
+from allocenv.evaluation import kinds
+from allocenv.evaluation.analysis.recommendation import MIN_GAIN
 from allocenv.evaluation.analysis.summary import MethodSummary, summarize
-from allocenv.evaluation.conclusion.answer import print_answer
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.text import print_table
 from allocenv.problems.registry import PROBLEMS, built_in
 from allocenv.utils.display.console import print_lines
 from allocenv.utils.display.shell import command_line
+
+NO_HEURISTIC = (
+    "Caution: this problem has no heuristic to compare with, so a better method may be missing from the table. "
+    "To compare all methods, evaluate the run with --against all."
+)
 
 
 def print_validation(console: Console, runs: Sequence[TrainedRun]) -> None:
@@ -48,11 +53,11 @@ def print_verdict(console: Console, rivals: Sequence[TrainedRun], results: Resul
     if results is None:
         return
 
-    names = _folders_by_row(rivals, results)
-    if best.config.input is not None:
-        print_answer(console, results, best.data.held_out, names)
-    else:
-        print_table(results, console=console, names=names)
+    held_out = best.data.held_out if best.config.input is not None else ""
+    print_lines(console, [""])
+    print_table(results, console=console, names=_folders_by_row(rivals, results), subject=held_out)
+    if held_out and not results.rules:
+        print_lines(console, [NO_HEURISTIC])
     print_lines(console, _ways_to_improve(rivals, summary_of(best, results)))
 
 
@@ -63,8 +68,8 @@ def _describe_ranking(rivals: Sequence[TrainedRun]) -> str:
 
     ranks = [run.rank for run in rivals if run.rank is not None]
     costs = [rank.cost for rank in ranks]
-    if ranks and all(rank.is_valid for rank in ranks) and max(costs) - min(costs) <= TIE_SHARE * abs(min(costs)):
-        return f"The runs on {best.config.problem} are within {TIE_SHARE:.0%} of each other on {basis}."
+    if ranks and all(rank.is_valid for rank in ranks) and max(costs) - min(costs) <= MIN_GAIN * abs(min(costs)):
+        return f"The runs on {best.config.problem} are within {MIN_GAIN:.0%} of each other on {basis}."
     return f"The best run on {best.config.problem} is {command_line(best.folder)}, judged on {basis}."
 
 
@@ -81,7 +86,8 @@ def _folders_by_row(rivals: Sequence[TrainedRun], results: Results) -> dict[str,
         runs_by_row[summary_of(run, results).method].append(run)
 
     folders = {row: command_line(best_of(runs).folder) for row, runs in runs_by_row.items()}
-    return {INITIAL: command_line(rivals[0].config.init or ""), **folders}
+    initial_rows = [row for row, kind in results.kinds.items() if kind == kinds.INITIAL]
+    return folders | dict.fromkeys(initial_rows, command_line(rivals[0].config.init or ""))
 
 
 def _validation_text(seeds: Sequence[TrainedRun]) -> str:

@@ -52,7 +52,7 @@ def write_results(results: Results, folder: Path) -> list[Path]:
     for record, gap in zip(records, gaps, strict=False):
         record["gap"] = gap
 
-    contents: dict[str, str | bytes] = {FILE: _to_json(results), "rows.csv": rows_csv(records)}
+    contents: dict[str, str | bytes] = {FILE: _to_json(results), "rows.csv": _to_csv(records)}
     contents[PLANS] = _to_plans(results.final().rows)
     if find_spec("pyarrow") is not None:
         contents["rows.parquet"] = _to_parquet(records)
@@ -126,7 +126,7 @@ def _header(records: Sequence[Mapping[str, Any]]) -> list[str]:
     return list(dict.fromkeys(key for record in records for key in record))
 
 
-def rows_csv(records: Sequence[Mapping[str, Any]]) -> str:
+def _to_csv(records: Sequence[Mapping[str, Any]]) -> str:
     """Return the results of `Row.to_flat_dict` as CSV."""
     header = _header(records)
     return spreadsheet_csv([header, *([record.get(name) for name in header] for record in records)])

@@ -321,9 +321,9 @@ def _non_default_params(problem: Any) -> dict[str, Any]:
 
 
 def _parameter_notes(problem_name: str, params: Mapping[str, Any]) -> list[str]:
-    """Return a note with the parameters in use, apart from those that the problem's name implies."""
+    """Return a note with the parameters in use, apart from those that the table's title has."""
     _, form_params = split_form(problem_name)
-    other_params = {name: value for name, value in params.items() if name not in form_params}
+    other_params = {name: value for name, value in params.items() if name not in (*form_params, "source")}
     return [f"Parameters: {_format_params(other_params)}."] if other_params else []
 
 

@@ -13,7 +13,8 @@ from allocenv.agents.training.run_dir import last_weights
 from allocenv.agents.tuning.report import TRIALS_PLOT, TRIALS_TABLE, read_trials
 from allocenv.core import Array
 from allocenv.core.reporting.decimals import decimals_beside, format_number
-from allocenv.core.reporting.score import ObjectiveLabel, Scale
+from allocenv.core.reporting.differences import format_difference
+from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.reporting.statistics import margin_of_error
 from allocenv.evaluation.analysis.summary import validate_reference
 from allocenv.evaluation.files.result_files import FILE as RESULTS_FILE
@@ -21,7 +22,7 @@ from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.report.charts import CurveGroup, LearningCurve, learning_curves_pdf
 from allocenv.evaluation.report.curves import CSV_HEADER, StoredRun, curves_csv, learning_curves, read_training
 from allocenv.evaluation.report.html import SavedEvaluation, TuningTrials, render_report
-from allocenv.evaluation.report.merging import merge_comparable
+from allocenv.evaluation.report.merging import agents_of, merge_comparable, without_superseded
 from allocenv.evaluation.tables.latex import latex_table
 from allocenv.evaluation.tables.overview import print_evaluations
 from allocenv.evaluation.tables.text import markdown_table, print_table
@@ -45,7 +46,12 @@ class _FolderContents:
 
 
 def compare_folders(
-    folders: Sequence[Path], reference: str | None, html: Path, markdown: Path | None, latex: Path | None
+    folders: Sequence[Path],
+    reference: str | None,
+    html: Path,
+    markdown: Path | None,
+    latex: Path | None,
+    details: bool = False,
 ) -> None:
     """Print the tables, and write the HTML report and the optional files.
 
@@ -57,12 +63,14 @@ def compare_folders(
         html: the output path of the report, `NAME.html`. Any curves also go into `NAME_curves.pdf` and `.csv`.
         markdown: an optional output path for the evaluation tables as Markdown.
         latex: an optional output path for the evaluation tables as LaTeX.
+        details: whether to print the runs' validation and each evaluation's full table too.
 
     Raises:
         UserError: no folder can be read, a table has no evaluation, or the reference is not among the methods.
     """
     contents = _read_folders(folders)
     _skip_outdated(contents)
+    contents.evaluations = without_superseded(contents.evaluations, named=folders)
     if not (contents.evaluations or contents.runs or contents.searches):
         raise UserError(contents.errors[0])
 
@@ -84,18 +92,16 @@ def compare_folders(
     write_together(files)
 
     console = report_console()
-    if curves:
+    if curves and (details or not evaluations):
         console.print(_training_table(curves))
     if curves and not evaluations:
-        caveat = "These results may be optimistic, because the checkpoints were selected on the same instances."
-        print_lines(console, [caveat, "For results on the test set, run `allocenv evaluate`."])
+        print_lines(console, ["These instances chose the checkpoints. For a fair test, run `allocenv evaluate`."])
 
-    if curves and len(evaluations) > 1:
-        print_lines(console, ["", "Results of the saved evaluations:"])
-
-    if len(evaluations) == 1:
-        print_table(evaluations[0].results, reference, console)
-    elif evaluations:
+    if len(evaluations) == 1 or details:
+        for evaluation in evaluations:
+            print_table(evaluation.results, evaluation.applicable_reference(reference), console, details=details)
+            console.print()
+    if len(evaluations) > 1:
         print_evaluations(console, [evaluation.results for evaluation in evaluations], reference)
 
     print_lines(console, [f"Skipped: {error}" for error in contents.errors])
@@ -123,11 +129,18 @@ def _skip_outdated(contents: _FolderContents) -> None:
     def has_changed(info: CheckpointInfo) -> bool:
         return state_by_place.get(info.place) not in (None, (info.training, info.last_weights), (info.training, ""))
 
-    for evaluation in list(contents.evaluations):
-        if changed := [name for name, infos in evaluation.results.checkpoints.items() if any(map(has_changed, infos))]:
-            contents.evaluations.remove(evaluation)
+    def changed_rows(evaluation: SavedEvaluation) -> dict[str, Sequence[CheckpointInfo]]:
+        return {name: infos for name, infos in evaluation.results.checkpoints.items() if any(map(has_changed, infos))}
+
+    outdated = [evaluation for evaluation in contents.evaluations if changed_rows(evaluation)]
+    contents.evaluations = [evaluation for evaluation in contents.evaluations if not changed_rows(evaluation)]
+    evaluated_places = {place for evaluation in contents.evaluations for place, _ in agents_of(evaluation.results)}
+
+    for evaluation in outdated:
+        lacking = [name for name, infos in changed_rows(evaluation).items() if infos[0].place not in evaluated_places]
+        if lacking:
             contents.errors.append(
-                f"{evaluation.folder}: {changed[0]} has been trained again since this evaluation. Evaluate it again."
+                f"{evaluation.folder}: {lacking[0]} has been trained again since this evaluation. Evaluate it again."
             )
 
 
@@ -210,10 +223,9 @@ def _training_table(groups: Sequence[CurveGroup]) -> Table:
         _training_row(name, group, curve) for name, group in zip(names, groups, strict=True) for curve in group.curves
     ]
 
-    headers = ("run", "objective", "result", "best heuristic", "score", "minutes")
+    headers = ("run", "objective", "result", "heuristic", "vs. heuristic", "minutes")
     origins = " and ".join(sorted({group.origin for group in groups}))
-    caption = "Score: 0 is the naive baseline, and 1 is the best heuristic."
-    return summary_table(f"Validation results of the runs ({origins})", headers, rows, caption)
+    return summary_table(f"Validation results of the runs ({origins})", headers, rows)
 
 
 def _training_row(problem: str, group: CurveGroup, curve: LearningCurve) -> list[str]:
@@ -224,7 +236,7 @@ def _training_row(problem: str, group: CurveGroup, curve: LearningCurve) -> list
         f"{label.name} {label.arrow}",
         _format_mean(curve.chosen, label, decimals),
         format_number(label.natural(group.baselines[group.rule]), decimals) if group.rule else "none",
-        _format_score(curve.chosen.mean(), group.scale),
+        _format_lead(float(curve.chosen.mean()), group),
         f"{curve.minutes[-1]:.1f}",
     ]
 
@@ -234,8 +246,10 @@ def _decimals_of(group: CurveGroup) -> int:
     return decimals_beside((curve.chosen.mean() for curve in group.curves), rule_cost)
 
 
-def _format_score(cost: float, scale: Scale | None) -> str:
-    return "none" if scale is None or np.isnan(cost) else f"{scale.score(cost):.2f}"
+def _format_lead(cost: float, group: CurveGroup) -> str:
+    if not group.rule or np.isnan(cost):
+        return "none"
+    return format_difference(cost - group.baselines[group.rule], group.baselines[group.rule])
 
 
 def _format_mean(costs: Array, label: ObjectiveLabel, decimals: int) -> str:

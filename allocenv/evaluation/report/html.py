@@ -14,9 +14,8 @@ import jinja2
 
 from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation import kinds
-from allocenv.evaluation.analysis.advice import advice_on_undecided
+from allocenv.evaluation.analysis.advice import describe_recommendation
 from allocenv.evaluation.analysis.behaviour import Behaviour, compare_behaviour
-from allocenv.evaluation.analysis.recommendation import describe_recommendation
 from allocenv.evaluation.analysis.summary import MethodSummary, best_rule, choose_reference, featured_methods, summarize
 from allocenv.evaluation.files.result_files import PICTURE, REFERENCE_PICTURE
 from allocenv.evaluation.report import charts
@@ -176,8 +175,7 @@ def _evaluation(
     summaries = summarize(results, reference)
     featured = [summary.method for summary in featured_methods(results, reference)]
 
-    notes = [" ".join(legend(results, reference)), *advice_on_undecided(results, reference)]
-    notes += [_explain_kinds(summaries), results.note, *footnotes(results)]
+    notes = [" ".join(legend(results, reference)), _explain_kinds(summaries), results.note, *footnotes(results)]
     all_charts = _score_charts(evaluation, styles) + _gap_charts(results, charts.methods_to_plot(summaries), styles)
     origin = f" Measured on {results.origin}." if results.origin else ""
     episode_names = [name for name in results.pictures if name in (PICTURE, REFERENCE_PICTURE)]
@@ -186,7 +184,7 @@ def _evaluation(
         description=table_title(results),
         recommendation=describe_recommendation(results),
         result=describe_result(overview[0]),
-        warnings=[*describe_warnings(results), *cautions(results, featured)],
+        warnings=[*describe_warnings(results), *cautions(results)],
         episodes=_read_pictures(evaluation, episode_names),
         behaviour=compare_behaviour(results, featured[0], reference),
         rows=without_constant_columns([_table_row(summary, results, reference) for summary in summaries]),

@@ -1,13 +1,54 @@
-"""Merging the results of separate evaluations on the same instances into one table."""
+"""Choosing among saved evaluations, and merging those on the same instances into one table."""
 
 import math
 from collections.abc import Sequence
 from dataclasses import replace
+from pathlib import Path
 
+from allocenv.agents.files.runs import EVALUATIONS_FOLDER
 from allocenv.core.reporting.rows import Row
-from allocenv.evaluation.analysis.result_data import BACKGROUND
+from allocenv.evaluation.analysis.result_data import BACKGROUND, ResultData
 from allocenv.evaluation.kinds import YOURS
 from allocenv.evaluation.report.html import SavedEvaluation
+
+
+def without_superseded(evaluations: Sequence[SavedEvaluation], named: Sequence[Path]) -> list[SavedEvaluation]:
+    """Leave out those of the evaluations beside runs that a larger or a newer one of the same agents covers.
+
+    Those in folders that the user has chosen stay, and so do the `named` ones.
+    """
+
+    def rank(evaluation: SavedEvaluation) -> tuple[int, int, str]:
+        name = evaluation.folder.name  # it ends with a running number
+        return len(evaluation.results.labels), len(name), name
+
+    def is_superseded(evaluation: SavedEvaluation) -> bool:
+        if evaluation.folder.parent.name != EVALUATIONS_FOLDER or evaluation.folder in named:
+            return False
+        return any(
+            rank(other) > rank(evaluation) and _covers(other.results, evaluation.results) for other in evaluations
+        )
+
+    return [evaluation for evaluation in evaluations if not is_superseded(evaluation)]
+
+
+def agents_of(results: ResultData) -> set[tuple[str, int]]:
+    """Return the location and the step of each run among the user's agents. Other agents have only their name."""
+    names = [name for name, kind in results.kinds.items() if kind == YOURS]
+    runs = {(info.place, info.step) for name in names for info in results.checkpoints.get(name, ())}
+    return runs | {(name, 0) for name in names if name not in results.checkpoints}
+
+
+def _covers(results: ResultData, other: ResultData) -> bool:
+    """Return whether an evaluation has the other's setting, instances and agents and, at equal size, its baselines."""
+
+    def setting(each: ResultData) -> tuple[object, ...]:
+        return each.problem, {**each.params, "source": ""}  # the content of the data counts, and not its path
+
+    has_instances = set(results.fingerprints.values()) >= set(other.fingerprints.values())
+    has_agents = agents_of(results) >= agents_of(other)
+    has_methods = set(results.methods) >= set(other.methods) or len(results.labels) > len(other.labels)
+    return setting(results) == setting(other) and has_instances and has_agents and has_methods
 
 
 def merge_comparable(evaluations: Sequence[SavedEvaluation]) -> list[SavedEvaluation]:
@@ -60,6 +101,7 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
     warnings = dict(first.results.warnings)
     checkpoints = dict(first.results.checkpoints)
     validated = list(first.results.validated)
+    searches = dict(first.results.searches)
     reused = list(first.results.details.get("reused", ()))
 
     for method in second.results.methods:
@@ -76,6 +118,8 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
             checkpoints[name] = second.results.checkpoints[method]
         if method in second.results.validated:
             validated.append(name)
+        if method in second.results.searches:
+            searches[name] = second.results.searches[method]
         if method in second.results.details.get("reused", ()):
             reused.append(name)
 
@@ -92,6 +136,7 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
         warnings=warnings,
         checkpoints=checkpoints,
         validated=tuple(validated),
+        searches=searches,
         bounds=bounds,
         best_known={**second.results.best_known, **first.results.best_known},
         provenance=provenance,

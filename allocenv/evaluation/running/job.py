@@ -106,6 +106,14 @@ class EvaluationJob:
         rows = {kinds.search_row(agent_name, search): search for search in self.searches}
         return {row: search for row, search in rows.items() if row not in self.agents}
 
+    def searching_rows(self) -> dict[str, str]:
+        """Return the agent of each row that is a search, be it the user's or a pretrained one."""
+        baselines = [row for row, method in self.methods.items() if method.is_baseline]
+        agent_by_row = {row: kinds.agent_of(row) for row in baselines if kinds.agent_of(row) != row}
+        return agent_by_row | {
+            row: name for name in self.agents for row in self.search_rows(name) if row in self.methods
+        }
+
     def checkpoints(self, method_names: Collection[str]) -> dict[str, tuple[CheckpointInfo, ...]]:
         """Return the checkpoint of each training run, for those of these methods that come from run folders."""
         checkpoints = {}
@@ -199,7 +207,7 @@ class EvaluationJob:
         methods = {}
         for name, runs in self.agents.items():
             problem = problem_for(runs[0], self.setting.problem)
-            kind = kinds.RULE if name in self.own_rules else kinds.YOURS
+            kind = kinds.RULE if name in self.own_rules else kinds.INITIAL if runs[0].is_initial else kinds.YOURS
             methods[name] = Method([episode_solver(agent) for agent in runs], kind, problem=problem)
             if all(gains_from_batches(agent, problem) for agent in runs):
                 methods[name] = replace(methods[name], batch_solvers=[batch_solver(agent) for agent in runs])

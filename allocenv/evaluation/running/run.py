@@ -36,7 +36,6 @@ from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.solving.episode_rule import EpisodeRule, EpisodeRulePolicy
 from allocenv.core.solving.rollout import reporting_steps
 from allocenv.evaluation.analysis.result_data import BACKGROUND, METRIC_LABELS, SHOWS_EXCESS
-from allocenv.evaluation.files.partial_rows import PartialRows
 from allocenv.evaluation.files.saving import save_results
 from allocenv.evaluation.inputs.setting import Setting, problem_for
 from allocenv.evaluation.kinds import AGENT_SEARCHES, ORACLE, search_row
@@ -96,8 +95,7 @@ def run_evaluation(
 ) -> Results:
     """Run a job and return its results. `allocenv.evaluate` describes the arguments.
 
-    `on_results` gets them before anything is written. If the job fails or is stopped, the finished rows are shown, and
-    left in `out`.
+    `on_results` gets them before anything is written. If the job fails or is stopped, the finished rows are shown.
     """
     job, runner, cautions = prepared
     objective = ObjectiveLabel.of(job.setting.problem)
@@ -106,7 +104,7 @@ def run_evaluation(
     cache = None
     if out is not None and (cache_folder := results_folder()) and (cache_key := job.cache_key):
         cache = ResultCache(cache_folder, cache_key, functools.partial(console.print, soft_wrap=True))
-    finished = PartialRows(out, objective)
+    finished: list[Row] = []
 
     with ExitStack() as on_failure:
         with progress_bar(console) as update_bar:
@@ -123,10 +121,10 @@ def run_evaluation(
             progress = RowProgress(show_progress, job.seeds * _rows_per_seed(runner) - len(reused_rows), objective)
 
             def listener(row: Row) -> None:
-                finished.add(row)
+                finished.append(row)
                 progress.show_row(row)
 
-            on_failure.callback(_rescue, finished, results, runner, reused_rows)
+            on_failure.callback(_show_finished, finished, results, runner, reused_rows)
             show_progress("starting the evaluation", 0.0)
             with reporting_steps(progress.show_step):
                 rows = _complete_rows(job, runner, engine, reused_rows, listener, cache)
@@ -138,9 +136,7 @@ def run_evaluation(
 
     on_results(results)
     if out is not None:
-        finished.write()
         save_results(results, functools.partial(draw_pictures, runner, animate), out)
-        finished.remove()
     if cache is not None:
         cache.remove()
     return results
@@ -190,6 +186,8 @@ def _results_without_rows(
         },
         name_ending=job.name_ending,
         origin=setting.origin,
+        searches=job.searching_rows(),
+        has_more=setting.has_more,
         validated=tuple(row for name in overlaps for row in (name, *job.search_rows(name))),
     )
 
@@ -210,9 +208,6 @@ def _with_report(results: Results, job: EvaluationJob, cautions: Sequence[str]) 
     notes = [*results.details["notes"], *_time_notes(job, results.rows), *_range_cautions(job, results.rows), *cautions]
     if report.best_known and not best_known and "source" in setting.params:
         notes.insert(0, f"No gaps: `best_known` has none of these names, such as {setting.instances[0][0]}.")
-    if job.searches:
-        search_rows = " and ".join(search_row("NAME", search) for search in job.searches)
-        notes.insert(0, f"The search in {search_rows} helps an untrained agent too.")
 
     details = {**results.details, "notes": notes, METRIC_LABELS: dict(report.metric_labels)}
     if _has_own_bound(setting.problem):
@@ -222,25 +217,20 @@ def _with_report(results: Results, job: EvaluationJob, cautions: Sequence[str]) 
         return results
 
     table = report.table(control_of(setting.problem), dict(setting.instances), results.rows)
-    details = {**details, "notes": [*notes, *table.notes]}
+    details["notes"] = [*notes, *(note for note in table.notes if note.startswith(CAUTION))]
+    details[BACKGROUND] = [*(note for note in table.notes if not note.startswith(CAUTION)), *details[BACKGROUND]]
     return replace(results, rows=table.rows, columns=table.columns, note=table.caption, details=details)
 
 
-def _rescue(finished: PartialRows, results: Results, runner: MethodRunner, reused_rows: Sequence[Row]) -> None:
-    """Write the finished rows of an evaluation that has not ended, and show the instances that every method has."""
-    is_written = finished.write()
-    console = report_console(stderr=True, force_jupyter=False)
-
-    rows = runner.in_order([*reused_rows, *finished.rows])
+def _show_finished(finished: Sequence[Row], results: Results, runner: MethodRunner, reused_rows: Sequence[Row]) -> None:
+    """Print the table of an evaluation that has not ended, on the instances that every method has played."""
+    rows = runner.in_order([*reused_rows, *finished])
     n_rows_by_instance = Counter(row.instance for row in rows)
     n_seeds = len({row.seed for row in rows})
     n_needed = n_seeds * _rows_per_seed(runner) // len(runner.instances)
     if complete_rows := [row for row in rows if n_rows_by_instance[row.instance] == n_needed]:
-        print_table(replace(results, instances=f"PARTIAL {results.instances}", rows=complete_rows), console=console)
-
-    if is_written:
-        message = f"The evaluation is partial. Its {len(finished.rows)} finished rows are in {finished.file}."
-        console.print(message, soft_wrap=True, markup=False, highlight=False)
+        partial_results = replace(results, instances=f"PARTIAL {results.instances}", rows=complete_rows)
+        print_table(partial_results, console=report_console(stderr=True, force_jupyter=False))
 
 
 def _complete_rows(
@@ -532,6 +522,8 @@ def _own_tuning_cautions(job: EvaluationJob) -> list[str]:
 def _method_notes(job: EvaluationJob, methods: Mapping[str, Method]) -> list[str]:
     """Return the notes that explain the agents' searches, and the times in batches."""
     notes = [f"{search_row('NAME', search)} {AGENT_SEARCHES[search]}." for search in job.searches]
+    if job.searches:
+        notes.append("A search helps an untrained agent too.")
     for search, size in job.searches.items():
         if size is not None:
             notes.append(f"The {search} search has {size} plans, and no time limit.")

@@ -15,7 +15,7 @@ from allocenv.evaluation.results import Results, ResultsByProblem
 from allocenv.evaluation.running.job import EvaluationJob
 from allocenv.evaluation.running.run import CheckedJob, prepare_evaluation, run_evaluation
 from allocenv.evaluation.tables.overview import print_evaluations
-from allocenv.evaluation.tables.text import print_table, terminal_table
+from allocenv.evaluation.tables.text import print_table
 from allocenv.problems.registry import split_form
 from allocenv.utils.display.console import progress_bar, report_console
 from allocenv.utils.errors import UserError
@@ -50,6 +50,7 @@ def run_jobs(
     folders: Sequence[Path | None],
     animate: bool,
     show: bool,
+    details: bool,
 ) -> Results | ResultsByProblem:
     """Run the jobs one after another, each with its output folder. `allocenv.evaluate` describes the arguments."""
     prepared_jobs = _prepare(jobs)
@@ -60,9 +61,10 @@ def run_jobs(
     def on_results(results: Results) -> None:
         finished.append(results)
         if show and len(jobs) == 1:
-            print_table(results, console=console)
-        elif show and _names_baselines(jobs[0]):  # the table of all problems has no room for them
-            console.print(terminal_table(results, width=console.width))
+            print_table(results, console=console, details=details)
+        elif show and (details or _names_baselines(jobs[0])):  # the table of all problems has no room for them
+            print_table(results, console=console, details=details)
+            console.print()
 
     try:
         for prepared, folder in zip(prepared_jobs, folders, strict=True):

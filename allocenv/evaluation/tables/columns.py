@@ -7,14 +7,16 @@ import math
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from allocenv.core.reporting.decimals import MAX_DECIMALS, decimals_for, decimals_to_show, format_number
+from allocenv.core.reporting.decimals import decimals_for, format_number
+from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.score import score_decimals
 from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.result_data import ResultData
-from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, mean_gap, row_gaps
+from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, mean_gap, row_gaps, values_by_instance
 
 NO_VALUE = "–"
+TIME = "time (s)"
 
 
 class Cell(NamedTuple):
@@ -95,26 +97,18 @@ def excess_cells(summary: MethodSummary, results: ResultData) -> list[Cell]:
     return [Cell("excess", f"{100 * excess:.2f}%", excess) if summary.legal else Cell("excess", NO_VALUE, math.nan)]
 
 
-def comparison_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
-    """Return the paired difference to the reference method, and the verdict that follows from its interval."""
-    header = f"difference to {reference}"
-    if not summary.is_compared:
-        text = "" if summary.method == reference else NO_VALUE
-        return [Cell(header, text, 0.0 if summary.method == reference else math.nan), Cell("verdict", text)]
+def difference_cell(summary: MethodSummary, results: ResultData, reference: str) -> Cell:
+    """Return the paired difference to the reference method, such as `3.6% ± 1.2 better`."""
+    header = f"vs. {reference}"
+    if summary.method == reference:
+        return Cell(header, "", 0.0)
+    if not summary.is_compared or not {summary.method, reference}.isdisjoint(results.validated):
+        return Cell(header, NO_VALUE, math.nan)
 
     difference = summary.difference
-    mean = results.objective_label.natural(difference.mean)
-
-    # For some objectives, the last digit is a large difference.
-    decimals = objective_decimals(results)
-    size = abs(mean) + (difference.margin if math.isfinite(difference.margin) else 0.0)
-    while 10**-MAX_DECIMALS < size < 10 ** (1 - decimals) and decimals < MAX_DECIMALS:
-        decimals += 1
-    if summary.verdict in ("better", "worse"):
-        decimals = decimals_to_show(mean, decimals)
-
-    difference_cell = Cell(header, format_number(mean, decimals, "+"), mean, _margin_text(difference, decimals))
-    return [difference_cell, Cell("verdict", summary.verdict or NO_VALUE)]
+    reference_cost = float(values_by_instance(results.final(), reference).mean())
+    text = format_difference(difference if summary.verdict else difference.mean, reference_cost)
+    return Cell(header, text, difference.mean)
 
 
 def main_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
@@ -125,8 +119,8 @@ def main_cells(summary: MethodSummary, results: ResultData, reference: str) -> l
         objective_cell(summary, results),
         *([gap_cell(summary, results)] if results.best_known else []),
         *excess_cells(summary, results),
-        *comparison_cells(summary, results, reference),
-        Cell("time (s)", _seconds_text(summary.wall), summary.wall),
+        difference_cell(summary, results, reference),
+        Cell(TIME, _seconds_text(summary.wall), summary.wall),
     ]
 
 
@@ -161,7 +155,7 @@ def detail_cells(summary: MethodSummary, results: ResultData, reference: str) ->
         rankings = [cell._replace(text=NO_VALUE) for cell in rankings]
 
     costs = [
-        Cell("decisions", f"{summary.decisions:.1f}", summary.decisions),
+        Cell("steps", f"{summary.decisions:.1f}", summary.decisions),
         Cell("CPU time (s)", _seconds_text(summary.cpu), summary.cpu),
         Cell("peak memory (MB)", f"{summary.peak_mb:.3g}", summary.peak_mb),
     ]

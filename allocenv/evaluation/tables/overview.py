@@ -1,24 +1,29 @@
 """Several evaluations in one table, with a line for each problem and agent. The terminal and the report share it."""
 
-from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from rich import box
 from rich.console import Console
 from rich.table import Table
 
-from allocenv.core.reporting.decimals import decimals_beside, decimals_to_show, format_number
-from allocenv.core.reporting.differences import format_margin, in_percent
+from allocenv.core.reporting.decimals import decimals_beside, format_number
+from allocenv.core.reporting.differences import NOT_SIGNIFICANT, format_difference
+from allocenv.core.reporting.score import verdict
 from allocenv.evaluation import kinds
-from allocenv.evaluation.analysis.advice import advice_on_undecided_agents
-from allocenv.evaluation.analysis.recommendation import describe_recommendation
+from allocenv.evaluation.analysis.advice import describe_recommendation
 from allocenv.evaluation.analysis.result_data import ResultData
-from allocenv.evaluation.analysis.summary import MethodSummary, choose_reference, featured_methods, summarize
-from allocenv.evaluation.tables.columns import NO_VALUE, name_cell
+from allocenv.evaluation.analysis.summary import (
+    MethodSummary,
+    choose_reference,
+    difference_between,
+    featured_methods,
+    summarize,
+)
+from allocenv.evaluation.tables.columns import NO_VALUE, difference_cell, name_cell
 from allocenv.evaluation.tables.text import (
     INTERVAL_SENTENCE,
-    UNDECIDED_SENTENCE,
+    NOT_SIGNIFICANT_SENTENCE,
     cautions,
     describe_warnings,
     markdown_grid,
@@ -29,6 +34,7 @@ from allocenv.utils.display.escaping import markdown_text
 from allocenv.utils.display.spelling import shortest_names
 
 TEXT_COLUMNS = ("problem", "objective", "agent")
+DISPENSABLE_COLUMNS = ("naive", "pretrained")  # in this order, they give way to a table that would wrap
 
 
 class OverviewRow(NamedTuple):
@@ -112,8 +118,9 @@ def overview_of(rows: Sequence[OverviewRow]) -> Overview:
         reference: [_objective_text(row, row.reference) if row.has_reference else NO_VALUE for row in rows],
         "agent": [row.agent_name for row in rows],
         result: [_objective_text(row, row.agent) for row in rows],
-        f"vs. {reference}": [verdict_text(row, row.agent) for row in rows],
-        "pretrained": [verdict_text(row, row.pretrained, with_margin=False) for row in rows],
+        "vs. naive": [_lead_over_naive(row) for row in rows],
+        f"vs. {reference}": [difference_text(row) for row in rows],
+        "pretrained": [_objective_text(row, row.pretrained) for row in rows],
     }
 
     has_one_row_each = len({row.problem for row in rows}) == len(rows)
@@ -121,34 +128,13 @@ def overview_of(rows: Sequence[OverviewRow]) -> Overview:
         del columns["agent"]
 
     columns = {header: cells for header, cells in columns.items() if set(cells) != {NO_VALUE}}
-    return Overview(
-        list(columns), [list(cells) for cells in zip(*columns.values(), strict=True)], _legend(rows, reference)
-    )
+    texts = [list(cells) for cells in zip(*columns.values(), strict=True)]
+    return Overview(list(columns), texts, _legend(rows))
 
 
-def verdict_text(row: OverviewRow, method: MethodSummary | None, with_margin: bool = True) -> str:
-    """Return a method's difference to the row's reference and its verdict, such as `10.4% ± 4.5 better`.
-
-    `undecided` gives no direction, so its difference has a sign.
-    """
-    if method is None or not method.is_compared:
-        return NO_VALUE
-
-    percent = in_percent(method.difference, row.reference.objective.mean, row.results.objective_label)
-    difference, unit = (percent, "%") if percent else (method.difference, "")
-    mean = percent.mean if percent else row.results.objective_label.natural(difference.mean)
-
-    is_significant = method.verdict in ("better", "worse")
-    decimals = decimals_to_show(mean, 1) if is_significant else 1  # such a difference never reads as zero
-    size = f"{format_number(abs(mean), decimals)}{unit}"
-    signed_size = f"{format_number(mean, decimals, '+')}{unit}"
-    margin = format_margin(difference, decimals) if with_margin else ""
-
-    if method.verdict is None:
-        return signed_size
-    if is_significant:
-        return f"{size}{margin} {method.verdict}"
-    return f"{signed_size}{margin}, undecided"
+def difference_text(row: OverviewRow) -> str:
+    """Return the agent's difference to the row's reference, such as `10.4% ± 4.5 better`."""
+    return difference_cell(row.agent, row.results, row.reference.method).text or NO_VALUE
 
 
 def describe_result(row: OverviewRow) -> str:
@@ -159,33 +145,33 @@ def describe_result(row: OverviewRow) -> str:
 
     subject = f"Your agent {row.agent.method}" if row.agent.kind == kinds.YOURS else row.agent_name
     own, other = (_objective_text(row, method) for method in (row.agent, row.reference))
+    difference = difference_text(row).removesuffix(NOT_SIGNIFICANT)
     return (
         f"{subject} {relations[row.agent.verdict]} {row.reference.method}: its {row.results.objective} is {own} "
-        f"against {other} ({verdict_text(row, row.agent)}, on {len(row.results.labels):,} instances)."
+        f"against {other} ({difference}, on {len(row.results.labels):,} instances)."
     )
 
 
 def print_evaluations(console: Console, evaluations: Sequence[ResultData], reference: str | None = None) -> None:
-    """Print what could be misread in each evaluation, and then the table and the recommendations."""
-    overview = _overview_of_all(evaluations, reference)
-    print_lines(console, _remarks(evaluations))
-    console.print(_terminal_table(overview))
-    print_lines(console, ["", *wrap_sentences(overview.legend, console.width)])
+    """Print the table, what could be misread in each evaluation, and any advice."""
+    overview = overview_of_all(evaluations, reference)
+    console.print(_terminal_table(overview, console.width))
+    print_lines(console, ["", *wrap_sentences(overview.legend, console.width), *remarks(evaluations)])
 
-    labelled = list(zip(problem_labels(evaluations), evaluations, strict=True))
-    advice = [(label, describe_recommendation(results)) for label, results in labelled]
-    print_lines(console, [f"{label}: {sentence}" for label, sentence in advice if sentence])
-    print_lines(console, advice_on_undecided_agents(labelled, reference))
+    for label, results in zip(problem_labels(evaluations), evaluations, strict=True):
+        if advice := describe_recommendation(results):
+            print_lines(console, [f"{label}: {advice}"])
 
 
 def markdown_overview(evaluations: Sequence[ResultData]) -> str:
     """Return the table as Markdown, followed by its legend, the cautions and the warnings."""
-    overview = _overview_of_all(evaluations, None)
-    footer = " ".join([*overview.legend, *_remarks(evaluations)])
+    overview = overview_of_all(evaluations)
+    footer = " ".join([*overview.legend, *remarks(evaluations)])
     return f"{markdown_grid(overview.headers, overview.rows)}\n\n{markdown_text(footer)}\n"
 
 
-def _overview_of_all(evaluations: Sequence[ResultData], reference: str | None) -> Overview:
+def overview_of_all(evaluations: Sequence[ResultData], reference: str | None = None) -> Overview:
+    """Return the table of these evaluations."""
     labelled = zip(evaluations, problem_labels(evaluations), strict=True)
     return overview_of([row for results, label in labelled for row in overview_rows(results, label, reference)])
 
@@ -201,65 +187,54 @@ def _objective_text(row: OverviewRow, method: MethodSummary | None) -> str:
     return format_number(row.results.objective_label.natural(method.objective.mean), decimals)
 
 
-def _legend(rows: Sequence[OverviewRow], reference: str) -> list[str]:
-    """Return the sentences that say what the data is, and explain the columns."""
-    references = {row.problem: row.reference.method for row in rows if row.has_reference}
+def _lead_over_naive(row: OverviewRow) -> str:
+    """Return the agent's difference to the naive baseline. It is usually so large that it needs no interval."""
+    results, agent, naive = row.results, row.agent, row.naive
+    if naive is None or naive.method == row.reference.method or not naive.valid or difference_text(row) == NO_VALUE:
+        return NO_VALUE
 
-    sentences = [
-        _describe_data({row.problem: row.results for row in rows}),
-        "↑ means higher is better, and ↓ means lower is better.",
-        INTERVAL_SENTENCE,
-    ]
-    if any(method and method.verdict == "undecided" for row in rows for method in (row.agent, row.pretrained)):
-        sentences.append(UNDECIDED_SENTENCE)
-    if references:
-        names = ", ".join(f"{name} ({problem})" for problem, name in references.items())
-        sentences.append(f"{reference.capitalize()}s: {names}.")
-    if any(row.pretrained or row.agent.kind == kinds.PRETRAINED for row in rows):
-        sentences.append(f"The pretrained agent ships with allocenv and is also compared with the {reference}.")
-        sentences.append("We selected it from our own runs, many of which trained for longer than the default.")
+    difference = difference_between(results, agent.method, naive.method)
+    is_doubtful = agent.verdict is not None and verdict(difference) == "undecided"
+    return format_difference(difference.mean, naive.objective.mean) + (NOT_SIGNIFICANT if is_doubtful else "")
+
+
+def _legend(rows: Sequence[OverviewRow]) -> list[str]:
+    """Return the sentences that say what the data is, and explain the marks."""
+    origins = {row.problem: row.results.origin or "data of unknown origin" for row in rows}
+    if len(set(origins.values())) == 1:
+        sentences = [f"Tested on {origins[rows[0].problem]}."]
+    else:
+        sentences = [f"Tested on {', '.join(f'{origin} ({problem})' for problem, origin in origins.items())}."]
+
+    if any(row.agent.verdict for row in rows):
+        sentences.append(INTERVAL_SENTENCE)
+    if any(text.endswith(NOT_SIGNIFICANT) for row in rows for text in (difference_text(row), _lead_over_naive(row))):
+        sentences.append(NOT_SIGNIFICANT_SENTENCE)
     return sentences
 
 
-def _describe_data(results: Mapping[str, ResultData]) -> str:
-    """Return a sentence with the number of each problem's test instances, and their origin."""
-    sizes = {problem: f"{len(each.labels):,}" for problem, each in results.items()}
-    origins = {each.origin for each in results.values()}
-    if len(origins) > 1:
-        parts = [
-            f"{sizes[problem]} for {problem} ({each.origin or 'unknown origin'})" for problem, each in results.items()
-        ]
-        return f"Test instances: {', '.join(parts)}."
+def _terminal_table(overview: Overview, width: int) -> Table:
+    columns = dict(zip(overview.headers, zip(*overview.rows, strict=True), strict=True))
+    for header in DISPENSABLE_COLUMNS:
+        if sum(max(map(len, (name, *cells))) + 2 for name, cells in columns.items()) - 2 > width:
+            columns.pop(header, None)
 
-    (origin,) = origins
-    return f"Test instances per problem: {_usually(sizes)}" + (f", from {origin}." if origin else ".")
-
-
-def _usually(values: Mapping[str, str]) -> str:
-    """Return the most common of the problems' values, followed by any others, such as `100 (200 for task)`."""
-    ((usual, _),) = Counter(values.values()).most_common(1)
-    exceptions = [f"{value} for {problem}" for problem, value in values.items() if value != usual]
-    return f"{usual} ({', '.join(exceptions)})" if exceptions else usual
-
-
-def _terminal_table(overview: Overview) -> Table:
     table = Table(box=box.SIMPLE_HEAD, show_edge=False, pad_edge=False, collapse_padding=True)
-    for header in overview.headers:
+    for header in columns:
         if header in TEXT_COLUMNS:
             table.add_column(header, overflow="fold")
         else:
             table.add_column(header, justify="right", no_wrap=True)
 
-    for cells in overview.rows:
+    for cells in zip(*columns.values(), strict=True):
         table.add_row(*cells)
     return table
 
 
-def _remarks(evaluations: Sequence[ResultData]) -> list[str]:
+def remarks(evaluations: Sequence[ResultData]) -> list[str]:
     """Return the cautions that concern the table's rows, and all warnings, each after the name of its problem."""
     lines = []
     for label, results in zip(problem_labels(evaluations), evaluations, strict=True):
-        methods = [summary.method for summary in featured_methods(results)]
         warnings = [f"Warning: {warning}" for warning in describe_warnings(results)]
-        lines += [f"{label} | {sentence}" for sentence in (*cautions(results, methods), *warnings)]
+        lines += [f"{label} | {sentence}" for sentence in (*cautions(results), *warnings)]
     return lines

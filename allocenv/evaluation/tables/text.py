@@ -1,9 +1,9 @@
-"""Results as a table with one row per method: for the terminal, and as Markdown.
+"""Results as a table with one row per method: for the terminal, for a notebook, and as Markdown.
 
-A problem's own `columns` follow the general ones. In a terminal, they are a second table.
+The terminal shows one short table. Its details add the scores, the times, the problem's own `columns` and all notes.
 """
 
-import itertools
+import html
 import math
 import textwrap
 from collections.abc import Collection, Mapping, Sequence
@@ -14,11 +14,11 @@ from rich.table import Table
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.core.problem.episode import DEAD_END
 from allocenv.core.reporting.decimals import format_number
-from allocenv.core.reporting.differences import WorstInstance
+from allocenv.core.reporting.differences import NOT_SIGNIFICANT, WorstInstance
 from allocenv.core.solving.replay import NO_PLAN
 from allocenv.evaluation import kinds
-from allocenv.evaluation.analysis.advice import advice_on_undecided
-from allocenv.evaluation.analysis.recommendation import describe_recommendation
+from allocenv.evaluation.analysis.advice import describe_recommendation
+from allocenv.evaluation.analysis.recommendation import AGENTS
 from allocenv.evaluation.analysis.result_data import BACKGROUND, ResultData
 from allocenv.evaluation.analysis.summary import (
     ABSOLUTE,
@@ -26,6 +26,7 @@ from allocenv.evaluation.analysis.summary import (
     best_rule,
     choose_reference,
     count_zero_best,
+    featured_methods,
     gap_unit,
     has_scale_methods,
     is_valid,
@@ -36,6 +37,7 @@ from allocenv.evaluation.analysis.summary import (
     values_by_run,
 )
 from allocenv.evaluation.tables.columns import (
+    TIME,
     Cell,
     main_cells,
     metric_cells,
@@ -50,7 +52,7 @@ from allocenv.utils.display.escaping import markdown_code, markdown_text
 
 CAUTION = "Caution:"  # a note that starts with this is also shown beside the table of several problems
 INTERVAL_SENTENCE = "± is the 95% confidence interval."
-UNDECIDED_SENTENCE = "Undecided means that the difference is not statistically significant."
+NOT_SIGNIFICANT_SENTENCE = f"{NOT_SIGNIFICANT} Not significant."
 PARTIAL_GAP = "A gap with (k/n) covers only the k valid plans of n."
 BEST_KNOWN_ROUNDING = 1e-4  # of published values, as a gap
 
@@ -60,30 +62,56 @@ def print_table(
     reference: str | None = None,
     console: Console | None = None,
     names: Mapping[str, str] | None = None,
+    subject: str = "",
+    details: bool = False,
 ) -> None:
-    """Print the table, its main notes, all warnings and the advice. `names` is for `describe_recommendation`."""
+    """Print the table, the setting, all cautions and warnings, and any advice.
+
+    Args:
+        results: the results of all methods.
+        reference: the baseline for paired differences.
+        console: where to print.
+        names: what the advice calls some of the rows.
+        subject: the instances in words, such as `the last 2 of 6 files`; by default the name of their set.
+        details: whether to add the scores, the times, the problem's own columns and all notes.
+    """
     console = console or report_console()
-    console.print(terminal_table(results, reference, console.width))
-    print_lines(console, _terminal_notes(results, reference, console.width))
-    if results.columns:
+    print_lines(console, [*wrap_sentences([table_title(results, subject)], console.width), ""])
+    console.print(terminal_table(results, reference, console.width, details))
+    print_lines(console, [""])
+
+    if details and results.columns:
         console.print(_metrics_table(results))
-        console.print(results.note, highlight=False)
+        print_lines(console, [""])
 
-    for warning in describe_warnings(results):
-        console.print(f"Warning: {warning}", soft_wrap=True)
-    advice = [describe_recommendation(results, names), *advice_on_undecided(results, reference)]
-    print_lines(console, filter(None, advice))
+    notes = _all_notes(results, reference) if details else short_notes(results, reference)
+    print_lines(console, wrap_sentences(notes, console.width))
+
+    print_lines(console, cautions(results, details))
+    print_lines(console, [f"Warning: {warning}" for warning in describe_warnings(results)])
+    if advice := describe_recommendation(results, names):
+        print_lines(console, ["", advice])
 
 
-def _terminal_notes(results: ResultData, reference: str | None, width: int) -> list[str]:
-    """Return the lines under the table: the legend, and what could be misread. Files have more notes."""
-    results = results.final()
-    sentences = [_describe_scale(results)] if len(results.methods) > 1 else []
-    sentences.append(INTERVAL_SENTENCE if len(results.labels) > 1 else _describe_intervals(results))
-    if any(summary.verdict == "undecided" for summary in summarize(results, reference)):
-        sentences.append(UNDECIDED_SENTENCE)
-    sentences += [note for note in _result_notes(results) if not note.startswith(CAUTION)]
-    return [*wrap_sentences(sentences, width), *cautions(results)]
+def short_notes(results: ResultData, reference: str | None = None) -> list[str]:
+    """Return the sentences that the short table needs: what its marks mean, and the setting."""
+    verdicts = {summary.verdict for summary in summarize(results, reference)}
+
+    sentences = []
+    if results.n_independent > 1 and verdicts != {None}:
+        sentences.append(INTERVAL_SENTENCE)
+    elif results.n_independent == 1 and not describe_recommendation(results):  # which would say the same
+        sentences.append(_describe_intervals(results))
+    if "undecided" in verdicts:
+        sentences.append(NOT_SIGNIFICANT_SENTENCE)
+    if results.shows_excess:
+        sentences += _bound_notes(results)
+    return sentences + [note for note in results.details.get("notes", ()) if not note.startswith(CAUTION)]
+
+
+def _all_notes(results: ResultData, reference: str | None) -> list[str]:
+    notes = [*legend(results, reference), results.note, *footnotes(results)]
+    return [note for note in notes if note and not note.startswith(CAUTION)]
 
 
 def wrap_sentences(sentences: Sequence[str], width: int) -> list[str]:
@@ -97,21 +125,27 @@ def wrap_sentences(sentences: Sequence[str], width: int) -> list[str]:
     return lines
 
 
-def terminal_table(results: ResultData, reference: str | None = None, width: int = WIDTH) -> Table:
+def terminal_table(
+    results: ResultData, reference: str | None = None, width: int = WIDTH, details: bool = False
+) -> Table:
     """Return a `rich` table of the general columns. The kind, and then the time, give way to names that would wrap."""
+    rows = short_rows(results, reference, details)
+
+    wider_console = report_console(width=width + 1)
+    for header in ("kind", TIME):
+        if wider_console.measure(_rich_table(rows)).maximum > width:
+            rows = [[cell for cell in row if cell.header != header] for row in rows]
+    return _rich_table(rows)
+
+
+def short_rows(results: ResultData, reference: str | None = None, details: bool = False) -> list[list[Cell]]:
+    """Return the general columns. Without `details` there is no score, and a time only if a method searches."""
     reference = choose_reference(results.final(), reference)
     rows = [_terminal_row(summary, results, reference) for summary in summarize(results, reference)]
 
-    wider_console = report_console(width=width + 1)
-    for header in ("kind", "time (s)"):
-        if wider_console.measure(_rich_table("", rows)).maximum > width:
-            rows = [[cell for cell in row if cell.header != header] for row in rows]
-
-    title = table_title(results)
-    table = _rich_table(title, rows)
-    table.title_justify = "left"
-    table.min_width = min(len(title), width)  # rich wraps a title at the table's width
-    return table
+    has_search = any(map(results.is_search, results.methods))
+    left_out = () if details else ("score",) if has_search else ("score", TIME)
+    return without_constant_columns([[cell for cell in row if cell.header not in left_out] for row in rows])
 
 
 def markdown_table(results: ResultData, reference: str | None = None) -> str:
@@ -139,10 +173,24 @@ def markdown_grid(headers: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     return "\n".join(map(_markdown_row, [headers, alignments, *rows]))
 
 
-def table_title(results: ResultData) -> str:
-    """Return the problem, the instances, the seeds and the objective in one line."""
-    instances = f"{results.subject}: {count_instances(results)}"
-    return f"{results.problem}, {instances}; {results.objective_label}{origin_ending(results)}"
+def html_table(title: str, headers: Sequence[str], rows: Sequence[Sequence[str]], notes: Sequence[str]) -> str:
+    """Return a table for a notebook, with its title above it and a paragraph for each note below."""
+
+    def element(tag: str, text: str) -> str:
+        return f"<{tag}>{html.escape(text)}</{tag}>" if text or tag == "td" else ""
+
+    head = "".join(element("th", header) for header in headers)
+    body = "".join(f"<tr>{''.join(element('td', text) for text in row)}</tr>" for row in rows)
+    paragraphs = "".join(element("p", note) for note in notes)
+    return f"{element('strong', title)}<table><thead><tr>{head}</tr></thead><tbody>{body}</tbody></table>{paragraphs}"
+
+
+def table_title(results: ResultData, subject: str = "") -> str:
+    """Return the problem, the objective and the instances in one line. A `subject` takes the place of their set."""
+    label = results.objective_label
+    sample = subject or f"{count_instances(results)} of {results.subject}"
+    origin = f" ({results.origin})" if results.origin and not subject else ""
+    return f"{results.problem}: {label.name} {label.arrow}, on {sample}{origin}"
 
 
 def origin_ending(results: ResultData) -> str:
@@ -165,7 +213,7 @@ def legend(results: ResultData, reference: str | None = None) -> list[str]:
 
     sentences = [_describe_scale(results), _describe_intervals(results)]
     if any(summary.verdict == "undecided" for summary in summarize(results, reference)):
-        sentences.append(UNDECIDED_SENTENCE)
+        sentences.append(NOT_SIGNIFICANT_SENTENCE)
     return sentences
 
 
@@ -173,8 +221,7 @@ def interval_units(results: ResultData) -> list[str]:
     """Return the names of the samples that the interval of a difference covers."""
     units = []
     if len(results.labels) > 1 and results.sources:
-        n_sources = len({results.sources.get(label, label) for label in results.labels})
-        units.append(f"the {n_sources} recordings from which the instances were cut")
+        units.append(f"the {results.n_independent} recordings from which the instances were cut")
     elif len(results.labels) > 1:
         units.append("instances")
     elif len(results.seeds) > 1:
@@ -190,7 +237,7 @@ def footnotes(results: ResultData) -> list[str]:
     sentences += _result_notes(results)
     sentences += results.details.get(BACKGROUND, ())
 
-    searches = [method for method in results.methods if kinds.is_search(method, results.kinds.get(method, kinds.RULE))]
+    searches = list(filter(results.is_search, results.methods))
     limits = {row.limit for row in results.final().rows if row.method in searches and math.isfinite(row.limit)}
     if limits:
         seconds = " or ".join(f"{limit:g}" for limit in sorted(limits))
@@ -205,8 +252,10 @@ def footnotes(results: ResultData) -> list[str]:
     return sentences
 
 
-def cautions(results: ResultData, methods: Collection[str] | None = None) -> list[str]:
-    """Return the notes that put a result in doubt. With `methods`, leave out the worst instances of all others."""
+def cautions(results: ResultData, details: bool = False) -> list[str]:
+    """Return the notes that put a result in doubt. On our own test sets, a baseline's worst instance is a detail."""
+    agents = [summary.method for summary in featured_methods(results) if summary.kind in AGENTS]
+    methods = None if details or results.is_own_data else agents
     return [note for note in _result_notes(results, methods) if note.startswith(CAUTION)]
 
 
@@ -299,8 +348,7 @@ def describe_warnings(results: ResultData) -> list[str]:
 def _checkpoint_warnings(results: ResultData) -> list[str]:
     sentences = []
     for method, checkpoints in results.checkpoints.items():
-        agent_name = kinds.agent_of(method)
-        if agent_name != method and results.checkpoints.get(agent_name) == checkpoints:
+        if method in results.searches:  # its agent has the same
             continue
 
         run = "its run" if len(checkpoints) == 1 else "one of its runs"
@@ -344,7 +392,7 @@ def _describe_scale(results: ResultData) -> str:
             name for name in dict.fromkeys([*results.rules, results.naive]) if name and not is_valid(results, name)
         ]
         if set(lacking).isdisjoint(results.methods):
-            return "To get a score, add naive,rule to --against."
+            return "To get a score, add naive,heuristic to --against."
         return f"No score: it needs valid results of {', '.join(lacking)}."
     return "No score: the problem has no best heuristic."
 
@@ -352,7 +400,7 @@ def _describe_scale(results: ResultData) -> str:
 def _describe_intervals(results: ResultData) -> str:
     units = interval_units(results)
     if not units:
-        return "A single instance gives no confidence interval, so these results may not hold on other instances."
+        return "A single instance gives no confidence interval."
 
     scope = "" if len(results.labels) > 1 else ", which holds only for this instance"
     sentence = f"± is the 95% confidence interval (Student's t) over {' and '.join(units)}{scope}."
@@ -378,16 +426,14 @@ def _terminal_row(summary: MethodSummary, results: ResultData, reference: str) -
     name = name_cell(summary, results, "NOT RANKED" if summary.method in results.warnings else None)
     kind, score, objective, *others = main_cells(summary, results, reference)
 
-    # The spread between instances says nothing about a difference, and a score includes that between training runs.
-    if summary.n_runs == 1 or summary.score is not None:
-        objective = objective._replace(interval="")
-    return [name, kind, score, objective, *others]
+    # The spread between instances says nothing about a difference, which has an interval of its own.
+    return [name, kind, score, objective._replace(interval=""), *others]
 
 
 def _metrics_table(results: ResultData) -> Table:
     """Return a `rich` table of the problem's own columns."""
     rows = [[Cell("method", row.method), *metric_cells(row, results, brief=True)] for row in summarize(results)]
-    return _rich_table("", rows)
+    return _rich_table(rows)
 
 
 def _document_rows(results: ResultData, reference: str | None) -> list[list[Cell]]:
@@ -402,7 +448,7 @@ def _document_rows(results: ResultData, reference: str | None) -> list[list[Cell
     return without_constant_columns(rows)
 
 
-def _rich_table(title: str, rows: Sequence[Sequence[Cell]]) -> Table:
+def _rich_table(rows: Sequence[Sequence[Cell]]) -> Table:
     """Return a compact table in which the numbers stand below each other, whether or not they have an interval."""
     columns = list(zip(*without_constant_columns(rows), strict=True))
     has_intervals = [any(cell.interval for cell in column) for column in columns]
@@ -412,11 +458,13 @@ def _rich_table(title: str, rows: Sequence[Sequence[Cell]]) -> Table:
         width = max(len(cell.text) for cell in column) if is_padded else 0
         texts.append([cell._replace(text=cell.text.rjust(width)).full_text for cell in column])
 
-    table = summary_table(title, [column[0].header for column in columns], zip(*texts, strict=True))
+    table = summary_table("", [column[0].header for column in columns], zip(*texts, strict=True))
     table.collapse_padding = True
     table.pad_edge = False
-    for rich_column in itertools.compress(table.columns, has_intervals):
-        rich_column.justify = "left"
+    table.show_edge = False
+    for rich_column, column, has_interval in zip(table.columns, columns, has_intervals, strict=True):
+        if has_interval or column[0].number is None:
+            rich_column.justify = "left"
     return table
 
 

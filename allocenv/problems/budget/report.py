@@ -74,7 +74,7 @@ def _reuse_cautions(instances: Sequence[Instance]) -> list[str]:
     n_distinct = len(np.unique(keys))
     if n_distinct == len(keys):
         return []
-    return [f"Caution: these instances reuse {n_distinct:,} prompts. With new prompts, the intervals would be wider."]
+    return [f"Caution: all instances draw on the same {n_distinct:,} prompts, so the intervals hold only for those."]
 
 
 def excerpt(instance: Instance) -> Instance:
@@ -86,7 +86,7 @@ def excerpt(instance: Instance) -> Instance:
 METRIC_LABELS = {
     "value": "total value of the groups",
     "mixed_groups": "groups with both outcomes (fraction)",
-    "effective_gradients": "rollouts in such groups (fraction)",
+    "effective_gradients": "rollouts in groups with both outcomes (fraction)",
     "mean_group": "mean group size (rollouts)",
     "largest_group": "largest group (rollouts)",
     "relative_value": "value relative to equal_8",

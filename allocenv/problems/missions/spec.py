@@ -1,5 +1,7 @@
 """The solvers and instance sets of `missions`."""
 
+from collections import Counter
+from collections.abc import Sequence
 from pathlib import Path
 
 import numpy as np
@@ -21,6 +23,7 @@ BASELINES = Baselines(
     pretrained="two_stage",
     rivals=("hardest_first", "critical_path"),
 )
+MAX_NOTES = 3  # one that names a task differs from file to file
 METRIC_LABELS = {"makespan": "makespan (units of time)", "travel": "total travel time", "unserved": "tasks not served"}
 
 
@@ -36,6 +39,12 @@ def tasks_of(mission: MissionInstance) -> list[list[float]]:
     return rows
 
 
+def notes(problem: Missions, missions: Sequence[MissionInstance]) -> list[str]:
+    """Return what was most often assumed in reading the files, such as their speed."""
+    counts = Counter(note for mission in missions for note in mission.notes)
+    return [f"In {count} of {len(missions)} files, {note}." for note, count in counts.most_common(MAX_NOTES)]
+
+
 SPEC = ProblemSpec(
     Missions,
     solvers=solvers_for,
@@ -46,6 +55,9 @@ SPEC = ProblemSpec(
     origins=dict.fromkeys(AIRCRAFT_SETS, origin.REAL),
     own_data=OwnData(split_missions, parts=tasks_of, parts_name="tasks"),
     report=Report(
-        baselines=lambda problem: BASELINES, published=lambda mission: mission.published, metric_labels=METRIC_LABELS
+        baselines=lambda problem: BASELINES,
+        published=lambda mission: mission.published,
+        notes=notes,
+        metric_labels=METRIC_LABELS,
     ),
 )

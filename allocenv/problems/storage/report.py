@@ -8,6 +8,7 @@ from typing import Any
 
 import numpy as np
 
+from allocenv.core.instances.supply import is_users_path, source_names
 from allocenv.core.reporting.charts import add_legend, panels, plot_lines
 from allocenv.core.reporting.comparison import Picture, leaders
 from allocenv.core.reporting.report import Baselines, OwnTable, Report
@@ -73,6 +74,11 @@ def outside_training(problem: Storage, training_params: Mapping[str, Any]) -> st
     return "with SSDs only, not with a hard disk" if has_disk and had_only_ssds else ""
 
 
+def notes(problem: Storage, windows: Sequence[Window]) -> list[str]:
+    """Return the devices on which a user's traces are played, since the files do not state them."""
+    return [f"{problem.system.description}."] if _has_own_traces(problem) else []
+
+
 def episode_curves(state: BatchState, row: int) -> dict[str, list[float]]:
     """Return the mean latency over the measured requests of an episode."""
     progress = state.progress
@@ -86,7 +92,7 @@ def table(problem: Storage, windows: Mapping[str, Window], rows: Sequence[Row]) 
         rows=[_with_decision_time(row, windows[row.instance]) for row in rows],
         columns=_columns(problem),
         caption=(
-            f"{system.description}. {system.assumptions} "
+            ("" if _has_own_traces(problem) else f"{system.description}. ") + f"{system.assumptions} "
             "Relative latency is 1 for a fast device of unlimited size, and excludes the policy's own computing time."
             + (f" {GUARD_SENTENCE}" if problem.guard else "")
             + (f" {TUNED_SENTENCE}" if problem.heat_settings else "")
@@ -124,6 +130,10 @@ def draw(problem: Storage, rows: Sequence[Row]) -> dict[str, Picture]:
 
     caption = f"Latency over {label}, {len(curves)} of {len(methods_of(rows))} methods"
     return {"latency.png": Picture(caption, figure)}
+
+
+def _has_own_traces(problem: Storage) -> bool:
+    return any(is_users_path(name, problem.built_in_sources) for name in source_names(problem.source))
 
 
 def _with_decision_time(row: Row, window: Window) -> Row:
@@ -220,6 +230,7 @@ REPORT = Report(
     metric_labels=METRIC_LABELS,
     outside_training=outside_training,
     baselines=baselines,
+    notes=notes,
     excerpt=excerpt_of,
     source=lambda window: window.recording,
     curves=episode_curves,

@@ -98,7 +98,7 @@ def test_the_others_are_finished_if_one_training_fails(name, processes, message,
     assert status == 2
     assert message in err.splitlines()[-1]
     assert f"{name}/cma_es/cma_es-seed0 has failed" in caplog.text
-    assert len(re.findall(r" yours .* (?:better|worse|undecided) ", err)) == 2
+    assert len(re.findall(r" yours .* (?:better|worse|equal)", err)) == 2
 
 
 @pytest.mark.slow

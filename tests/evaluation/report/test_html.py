@@ -226,6 +226,7 @@ def test_the_summary_shows_the_users_agent_beside_the_best_rule(summary_of):
             "naive": "0.5000",
             "heuristic": "0.3000",
             "yours": "0.4000",
+            "vs. naive": "20.0% better",
             "vs. heuristic": "33.3% ± 4.2 worse",
         }
     ]
@@ -236,8 +237,8 @@ def test_the_summary_shows_the_users_agent_beside_the_best_rule(summary_of):
     [
         ([0.1, 0.401], "28.4% ± 1.8 better"),
         ([0.3, 0.601], "28.7% ± 1.8 worse"),
-        ([0.1, 0.45], "-21.4% ± 90.8, undecided"),
-        ([0.2, 0.5], "+0.0% ± 0.0, undecided"),
+        ([0.1, 0.45], "21.4% ± 90.8 better*"),
+        ([0.2, 0.5], "equal"),
     ],
 )
 def test_the_verdict_follows_the_interval_of_the_paired_difference(summary_of, objectives, verdict):

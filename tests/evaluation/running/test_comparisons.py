@@ -57,7 +57,7 @@ def test_the_table_has_the_problems_columns_and_the_best_method_first():
     header, _, good, bad, _, footer = markdown_table(results).splitlines()
 
     # Both seeds have the same difference. That is a single measurement, which gets no verdict.
-    assert header.endswith("| difference to good | time (s) | cost | share % |")
+    assert header.endswith("| vs. good | time (s) | cost | share % |")
     assert good.startswith("| good | heuristic |")
     assert good.endswith("| 1.5 ± 6.4 | 15 |")  # 12.706 / 2, by Student's t with one degree of freedom
     assert bad.endswith("| 3.5 ± 6.4 | 35 |")

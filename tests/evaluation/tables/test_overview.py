@@ -5,6 +5,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
+from allocenv.core.instances.origin import REAL, SUPPLIED, SYNTHETIC
 from allocenv.core.reporting.rows import Row
 from allocenv.evaluation.analysis.behaviour import compare_behaviour
 from allocenv.evaluation.results import Results, ResultsByProblem
@@ -18,7 +19,7 @@ def results_of(problem, **costs_by_method):
         for method, costs in costs_by_method.items()
         for index, cost in enumerate(costs)
     ]
-    return Results(problem, "test", "cost", rows, KINDS, naive="greedy", rules=("rule",))
+    return Results(problem, "test", "cost", rows, KINDS, naive="greedy", rules=("rule",), origin=SYNTHETIC)
 
 
 def together(*evaluations):
@@ -35,38 +36,29 @@ TASK = replace(
 )
 
 
-def test_each_agent_has_a_row_and_the_legend_and_the_advice_come_once():
+def test_each_agent_has_a_row_in_which_every_difference_has_a_word():
     header, _, *lines = lines_of(together(VM, TASK))
 
-    assert header == "problem objective naive heuristic yours vs. heuristic"
+    assert header == "problem objective naive heuristic yours vs. naive vs. heuristic"
     assert lines == [
-        "vm cost ↓ 4.000 2.000 1.000 50.0% ± 6.4 better",
-        "task value ↑ 1.000 4.000 3.000 -25.0% ± 317.7, undecided",
+        "vm cost ↓ 4.000 2.000 1.000 75.0% better 50.0% ± 6.4 better",
+        "task value ↑ 1.000 4.000 3.000 200.0% better* 25.0% ± 317.7 worse*",
         "",
-        "Test instances per problem: 2. ↑ means higher is better, and ↓ means lower is better.",
-        "± is the 95% confidence interval.",
-        "Undecided means that the difference is not statistically significant.",
-        "Heuristics: rule (vm), rule (task).",
-        "vm: Use mine: it is 50.0% better than the heuristic rule.",
-        "task: Use the heuristic rule, which is simpler: your agent is 25.0% worse, "
-        "but the difference is not significant.",
+        "Tested on synthetic data. ± is the 95% confidence interval. * Not significant.",
     ]
 
 
 def test_the_pretrained_agent_has_a_column_beside_the_users():
     results = results_of("vm", greedy=6 * [4], rule=6 * [2], mine=6 * [2.0006], two_stage=6 * [1])
 
-    _, _, mine, _, legend, *_ = lines_of(together(replace(results, origin="synthetic data")))
-
-    assert mine == "vm cost ↓ 4.000 2.000 2.001 0.03% ± 0.00 worse 50.0% better"
-    assert "synthetic data" in legend
+    assert lines_of(together(results))[2] == "vm cost ↓ 4.000 2.000 2.001 50.0% better 0.03% ± 0.00 worse 1.000"
 
 
-@pytest.mark.parametrize(("costs", "advised"), [([1, 1], "the pretrained agent"), ([0.5, 3], "the heuristic rule")])
-def test_the_advice_names_the_pretrained_agent_only_if_it_beats_the_heuristic(costs, advised):
-    results = results_of("vm", greedy=6 * [4], rule=6 * [2], mine=6 * [3], two_stage=3 * costs)
+def test_only_a_problem_with_the_users_data_gets_advice():
+    text = str(together(replace(VM, origin=SUPPLIED), replace(TASK, origin=REAL)))
 
-    assert f"vm: Use {advised}" in str(together(results))
+    assert "Tested on user-supplied data (vm), real data (task)." in text
+    assert text.endswith("significant.\nvm: Use mine: it is 50.0% better than the heuristic rule.")
 
 
 def test_markdown_and_pandas_have_the_same_rows():
@@ -74,24 +66,17 @@ def test_markdown_and_pandas_have_the_same_rows():
 
     assert (task.reference_objective, task.objective) == (4, 3)
     assert task.percent_low < task.percent == pytest.approx(-25)
-    assert "| task | value ↑ | 1.000 | 4.000 | 3.000 | -25.0% ± 317.7, undecided |" in (
-        together(VM, TASK).to_markdown()
-    )
+    assert "| task | value ↑ | 1.000 | 4.000 | 3.000 | 200.0% better" in together(VM, TASK).to_markdown()
+    assert "<td>25.0% ± 317.7 worse*</td>" in together(VM, TASK)._repr_html_()
 
 
-@pytest.mark.parametrize(("costs", "cell"), [([1, 2.8], "-5.0%, undecided"), ([1.2, 3], "+5.0%, undecided")])
-def test_an_undecided_pretrained_agent_still_shows_which_way_it_differs(costs, cell):
-    results = results_of("vm", greedy=[4, 4], rule=[2, 2], mine=[3, 3], two_stage=costs)
-    results = replace(results, kinds={**results.kinds, "two_stage": "pretrained"})
-
-    assert lines_of(together(results))[2].endswith(cell)
-
-
-def test_the_longest_objective_fits_on_one_line_beside_two_undecided_agents():
+def test_the_naive_baselines_value_gives_way_to_a_row_that_would_wrap():
     costs = {"greedy": [-1, -1], "rule": [-2, -2], "mine": [-2, -2.02], "two_stage": [-2, -2.04]}
-    results = replace(results_of("storage", **costs), objective="value/100 rollouts", higher_is_better=True)
+    results = replace(results_of("storage", **costs), objective="value per 100 rollouts", higher_is_better=True)
 
-    assert lines_of(together(results))[2].startswith("storage value/100 rollouts ↑ 1.000")
+    row = lines_of(together(results))[2]
+
+    assert row == "storage value per 100 rollouts ↑ 2.000 2.010 101.0% better 0.5% ± 6.4 better* 2.020"
 
 
 def test_a_problem_shows_its_parameters_only_if_it_has_several_settings():
@@ -109,7 +94,7 @@ def test_without_an_agent_of_the_user_the_row_is_the_pretrained_one():
 
 
 def test_a_difference_to_zero_is_not_in_per_cent():
-    assert " 1.5 ± 0.1 worse" in str(together(results_of("vm", rule=[0, 0], mine=[1.49, 1.51])))
+    assert " 1.500 ± 0.127 worse" in str(together(results_of("vm", rule=[0, 0], mine=[1.49, 1.51])))
 
 
 def test_an_invalid_plan_has_no_objective_and_its_warning_names_the_problem():
@@ -117,8 +102,8 @@ def test_an_invalid_plan_has_no_objective_and_its_warning_names_the_problem():
 
     lines = lines_of(together(replace(VM, rows=rows), TASK))
 
-    assert lines[0] == "vm | Warning: mine: ILLEGAL on 2 of 2 instances."
-    assert "vm cost ↓ 4.000 2.000 mine (ILLEGAL) invalid –" in lines
+    assert lines[-1] == "vm | Warning: mine: ILLEGAL on 2 of 2 instances."
+    assert "vm cost ↓ 4.000 2.000 mine (ILLEGAL) invalid – –" in lines
 
 
 def test_only_the_cautions_are_kept_of_a_problems_notes():

@@ -5,7 +5,6 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from rich.console import Console
 
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.core.reporting.rows import Column, Row
@@ -13,7 +12,8 @@ from allocenv.evaluation.analysis.result_data import BACKGROUND
 from allocenv.evaluation.analysis.summary import PERCENT, choose_reference, summarize
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.latex import latex_table
-from allocenv.evaluation.tables.text import footnotes, markdown_table, terminal_table
+from allocenv.evaluation.tables.text import footnotes, markdown_table, print_table
+from allocenv.utils.display.console import printed_text
 
 
 def row(method, instance, objective, **fields):
@@ -41,6 +41,10 @@ def words_of(results):
     return " ".join(str(results).split())
 
 
+def details_of(results):
+    return " ".join(printed_text(lambda console: print_table(results, console=console, details=True)).split())
+
+
 def summaries_by_method(results, reference=None):
     return {summary.method: summary for summary in summarize(results, reference)}
 
@@ -64,7 +68,7 @@ def test_methods_are_listed_best_first():
 def test_a_table_keeps_the_digits_of_tiny_objectives():
     words = words_of(results_by_instance(greedy=[8e-10, 8e-10], rule=[5e-10, 5e-10], mine=[2e-10, 2e-10]))
 
-    assert "2.000e-10 -3.000e-10" in words
+    assert "2.000e-10 60.0% better" in words
 
 
 def test_a_summary_covers_all_instances():
@@ -116,7 +120,7 @@ def test_the_gap_is_a_difference_if_the_best_objective_is_zero():
     results = results_of(row("a", "i", 0.0), row("b", "i", 0.2))
 
     assert {summary.method: summary.gap for summary in summarize(results)} == {"a": 0, "b": 0.2}
-    assert "| 0.2000 | +0.2000 |" in markdown_table(results)
+    assert "| 0.2000 | 0.2000 worse |" in markdown_table(results)
 
 
 def test_differences_are_paired_by_instance():
@@ -181,8 +185,8 @@ def test_every_method_is_compared_with_the_best_rule():
         "other_rule": "undecided",
         "greedy": "worse",
     }
-    assert "mine yours 1.12 ± 0.31 5.500 -0.500 ± 1.242 undecided 0.25" in words_of(SCORED)
-    assert "Undecided means that the difference is not statistically significant." in markdown_table(SCORED)
+    assert "mine yours 1.12 ± 0.31 5.500 8.3% ± 20.7 better* 0.25" in details_of(SCORED)
+    assert "* Not significant." in markdown_table(SCORED)
 
 
 def test_another_reference_leaves_the_scores_as_they_are():
@@ -193,12 +197,12 @@ def test_another_reference_leaves_the_scores_as_they_are():
     ("results", "sentence"),
     [
         (results_by_instance(rule=[1, 5], other_rule=[6, 6], greedy=[4, 4]), "the lead of rule over greedy is not"),
-        (results_by_instance(rule=[1, 1.1], greedy=[4, 4]), "To get a score, add naive,rule to --against."),
+        (results_by_instance(rule=[1, 1.1], greedy=[4, 4]), "To get a score, add naive,heuristic to --against."),
     ],
 )
 def test_without_a_scale_a_sentence_takes_the_place_of_the_score(results, sentence):
-    assert sentence in words_of(results)
-    assert "kind objective" in words_of(results)
+    assert sentence in details_of(results)
+    assert "kind objective" in details_of(results)
     assert results.to_pandas().score.isna().all()
 
 
@@ -212,10 +216,10 @@ def test_a_gain_has_its_natural_sign_wherever_it_is_shown():
 
     mine = results.to_pandas().loc["mine"]
 
-    assert "value, higher is better" in words_of(results)
-    assert "mine yours 8.000 +2.000 ± 0.248 better" in words_of(results)
-    assert "a mean objective above 9.000." in words_of(results)
-    assert "| 8.000 ± 2.370 | +2.000 ± 0.248 | better |" in markdown_table(results)
+    assert "value ↑" in words_of(results)
+    assert "mine yours 8.000 33.3% ± 4.1 better" in words_of(results)
+    assert "a mean objective above 9.000." in details_of(results)
+    assert "| 8.000 ± 2.370 | 33.3% ± 4.1 better |" in markdown_table(results)
     assert mine.low < mine.objective == pytest.approx(8.0)
     assert 0 < mine.difference_low < mine.difference < mine.difference_high
     assert results.to_pandas(per_instance=True).objective[0] == 7.0
@@ -288,37 +292,40 @@ def test_a_column_that_is_the_same_in_every_row_is_left_out():
     rows = [row("a", "i", 0.1, metrics={"same": 1, "own": 1}), row("b", "i", 0.2, metrics={"same": 1, "own": 2})]
     results = replace(results_of(*rows), columns=(Column("same", "same"), Column("own", "own")))
 
-    assert markdown_table(results).startswith("| method | kind | objective | difference to a | time (s) | own |")
-    assert "method own" in words_of(results)
+    assert markdown_table(results).startswith("| method | kind | objective | vs. a | time (s) | own |")
+    assert "method own" in details_of(results)
+    assert "own" not in words_of(results)
 
 
 def test_the_markdown_table_is_followed_by_the_command_that_reproduces_it():
     header, alignments, exact, greedy, empty_line, footer, end = markdown_table(RESULTS).split("\n")
 
-    assert header == "| method | kind | objective | difference to exact | verdict | time (s) | proven optimal |"
-    assert alignments == "| --- | --- | ---: | ---: | --- | ---: | ---: |"
-    assert exact == "| exact | heuristic | 0.2500 ± 0.6353 |  |  | 0.5 | 1/2 |"
-    assert greedy == "| greedy | heuristic | 0.3500 ± 0.6353 | +0.1000 ± 1.2706 | undecided | 0.25 |  |"
+    assert header == "| method | kind | objective | vs. exact | time (s) | proven optimal |"
+    assert alignments == "| --- | --- | ---: | ---: | ---: | ---: |"
+    assert exact == "| exact | heuristic | 0.2500 ± 0.6353 |  | 0.5 | 1/2 |"
+    assert greedy == r"| greedy | heuristic | 0.3500 ± 0.6353 | 40.0% ± 508.2 worse\* | 0.25 |  |"
 
     assert footer.startswith("`allocenv evaluate vm`; test; 2 instances; fragment rate, lower is better; 2 x some")
     assert "the 95% confidence interval (Student's t) over instances." in footer
     assert empty_line == end == ""
 
 
-def test_the_terminal_table_has_a_title_and_the_differences():
-    console = Console(width=260)
+def test_the_terminal_has_a_title_and_shows_times_only_beside_a_search():
+    assert words_of(RESULTS).startswith("vm: fragment rate ↓, on 2 instances of test method kind objective vs. exact ─")
+    assert "(s)" in words_of(SCORED)
 
-    with console.capture() as capture:
-        console.print(terminal_table(RESULTS))
 
-    assert "vm, test: 2 instances; fragment rate" in capture.get()
-    assert "+0.1000 ± 1.2706" in capture.get()
+def test_a_notebook_gets_the_table_as_html_in_which_no_name_is_markup():
+    table = results_of(row("<b>", "i", 0.1), row("slow", "i", 0.2))._repr_html_()
+
+    assert "<tr><td>slow</td><td>heuristic</td><td>0.2000</td><td>100.0% worse</td></tr>" in table
+    assert "<b>" not in table
 
 
 def test_the_latex_table_names_its_problem_and_escapes_its_cells():
     lines = latex_table(results_of(row("best_fit", "i", 0.2))).splitlines()
 
-    assert lines[0] == "% vm, test: 1 instance; fragment rate, lower is better"
+    assert lines[0] == "% vm: fragment rate ↓, on 1 instance of test"
     assert lines[1] == r"\begin{tabular}{lrr}"
     assert lines[5].startswith(r"best\_fit & $0.2000$ & $0.25$ ")
 
@@ -329,7 +336,7 @@ def test_the_latex_table_has_plain_names_and_only_the_interval_of_the_difference
 
     table = latex_table(replace(results, rows=[*results.rows, *seeds]))
 
-    assert r"mine & $3$ & $3.600$ & $-0.900 \pm 0.248$ &" in table
+    assert r"mine & $3$ & $3.600$ & 20.0\% $\pm$ 5.5 better &" in table
     assert "rule &  & $4.500$ &  &" in table
     assert "training seeds" in table
 
@@ -338,7 +345,7 @@ def test_a_long_name_stays_on_one_line():
     name = "two_stage [my_variants.OneMoreFeature]"
     rows = [replace(entry, method=name) if entry.method == "mine" else entry for entry in SCORED.rows]
 
-    assert f" {name} " in str(replace(SCORED, rows=rows))
+    assert f"\n{name} " in str(replace(SCORED, rows=rows))
 
 
 def test_rounding_noise_does_not_print_as_a_negative_gap():
@@ -374,21 +381,19 @@ def test_an_exact_solver_without_a_proof_is_out_of_time_only_if_it_has_used_its_
 def test_a_rule_that_its_limit_has_stopped_is_marked_but_a_search_is_not():
     rows = [row(method, "i", 0.2, out_of_time=True, limit=0.5) for method in ("pop", "annealing", "mine_sampled")]
     results = results_of(*rows, kinds={"annealing": "search", "mine_sampled": "yours"})
+    results = replace(results, searches={"mine_sampled": "mine"})
 
     assert results.to_pandas().out_of_time.to_dict() == {"pop": True, "annealing": False, "mine_sampled": False}
     assert "pop (out of time)" in words_of(results)
     assert "a fixed amount of work, which takes 0.5 s on our reference machine." in markdown_table(results)
 
 
-def test_the_terminal_has_only_the_legend_the_notes_that_matter_and_the_advice():
+def test_the_terminal_has_only_the_legend_and_the_setting():
     details = {"notes": ["Read this."], BACKGROUND: ["A detail."], "reused": ["greedy"]}
     results = replace(SCORED, details=details, checkpoints={"mine": (CheckpointInfo(True, 9, 9, 9),)})
 
-    assert str(results).rpartition("\n\n")[2].splitlines() == [
-        "Score: 0 is greedy, and 1 is the best heuristic, rule. ± is the 95% confidence interval.",
-        "Undecided means that the difference is not statistically significant. Read this.",
-        "Use the heuristic rule, which is simpler: your agent is 8.3% better, but the difference is not significant.",
-    ]
+    assert str(results).endswith("\n\n± is the 95% confidence interval. * Not significant. Read this.")
+    assert all(note in details_of(results) for note in ("Score: 0 is greedy", "Read this.", "A detail."))
     assert all(note in markdown_table(results) for note in ("Read this.", "A detail.", "are reused", "checkpoint"))
 
 

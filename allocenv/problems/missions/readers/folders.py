@@ -46,7 +46,8 @@ def read_missions(
     for paths in all_paths:
         file = read_mission_file(paths.main, paths.tasks, carry)
         file.settings.update(settings)
-        missions.append(MissionInstance(to_routing_mission(file).problem, paths.main.name))
+        mission = to_routing_mission(file)
+        missions.append(MissionInstance(mission.problem, paths.main.name, notes=mission.notes))
     return tuple(missions)
 
 
