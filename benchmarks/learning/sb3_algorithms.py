@@ -14,6 +14,7 @@ import allocenv
 from allocenv.core.reporting.differences import format_objective
 from allocenv.evaluation.tables.overview import difference_text, overview_rows
 from allocenv.utils.code.provenance import machine, provenance
+from allocenv.utils.display.escaping import markdown_text
 from allocenv.utils.errors import is_bug, one_line
 from allocenv.utils.files.io import write_atomically
 from benchmarks.pages.marks import ROOT, replace_table
@@ -22,9 +23,7 @@ PROBLEMS = ("vm", "storage", "task", "budget")
 AGENTS = ("a2c", "dqn", "ppo")
 PAGE = ROOT / "docs" / "results" / "sb3.md"
 
-HEADER = (
-    "| problem | agent | steps | objective | best heuristic | verdict |\n| --- | --- | ---: | ---: | ---: | --- |\n"
-)
+HEADER = "| problem | agent | steps | objective | best heuristic | vs. heuristic |\n| --- | --- | ---: | ---: | ---: | --- |\n"
 
 _log = logging.getLogger(__name__)
 
@@ -52,7 +51,7 @@ def result_cells(run: Path) -> list[str]:
 
     objectives = [format_objective(each.objective.mean, results.objective_label) for each in (row.agent, row.reference)]
     remark = "" if allocenv.load(run).checkpoint.step > 0 else "; failed: the initial weights were best"
-    return [*objectives, difference_text(row) + remark]
+    return [*objectives, markdown_text(difference_text(row)) + remark]
 
 
 def main(folder: Path, steps: int | None) -> None:
