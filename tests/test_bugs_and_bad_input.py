@@ -96,8 +96,8 @@ def test_a_failing_baseline_shows_its_traceback_and_training_goes_on(cli, caplog
 @pytest.mark.parametrize(
     ("command", "message"),
     [
-        ("plan vm --input missing.json", "missing.json: there is no such file."),
-        ("plan missions --input missing.json", "missing.json: there is no such file."),
+        ("plan vm --input missing.json", "missing.json: there is no such file in "),
+        ("plan missions --input missing.json", "missing.json: there is no such file in "),
         ("plan storage --input missing.csv", "missing.csv: there is no such file"),
         ("plan missions --input .", ".: this is a folder, not a file."),
         ("train missing.toml", "missing.toml: there is no such file or built-in config"),

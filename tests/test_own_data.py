@@ -157,7 +157,7 @@ def test_init_lowers_the_learning_rate_unless_the_user_has_set_one():
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (("vm", "--input", "nowhere"), "no such file or folder"),
+        (("vm", "--input", "nowhere"), "nowhere: there is no such file in"),
         (("vm", "--input", "clusters", "--set", "n_pms=500"), "n_pms=500 has no effect"),
         (("vm", "--set", "source=clusters", "--set", "n_pms=500"), "n_pms=500 has no effect"),
         (("vm", "--input", "clusters", "--set", "source=pods"), "set no source beside it"),
@@ -245,13 +245,13 @@ def test_validation_files_among_the_training_files_get_a_warning(caplog):
     assert "1 of the 2 validation instances overlap" in caplog.text
 
 
-@pytest.mark.parametrize(
-    ("original", "message"), [(0, "agent is trained on"), (3, "agent is validated on"), (4, "are the same")]
-)
-def test_a_test_file_that_repeats_another_is_refused(original, message, fails):
+@pytest.mark.parametrize("original", [0, 3, 4], ids=["training", "validation", "test"])
+def test_a_test_file_that_repeats_another_is_refused(original, fails):
     shutil.copy(f"{write_days()}/{original}.json", "days/5.json")
 
-    assert message in fails("train", "missions", "--input", "days")
+    assert f"5.json: its data is also in {Path('days', str(original))}.json" in fails(
+        "train", "missions", "--input", "days"
+    )
 
 
 @pytest.mark.slow

@@ -6,9 +6,11 @@ The properties of the recommendation are in `tests/evaluation/test_recommendatio
 import shutil
 from contextlib import contextmanager
 from dataclasses import replace
+from itertools import pairwise
 from pathlib import Path
 from tempfile import mkdtemp
 
+import numpy as np
 import pytest
 from hypothesis import HealthCheck, Phase, example, given, settings
 from hypothesis import strategies as st
@@ -113,6 +115,62 @@ def test_renaming_or_moving_the_data_changes_no_figure(problem, phase, tmp_path)
             assert figures_of(train(problem, write_input(problem, path))) == expected
 
     has_the_same_figures()
+
+
+def figures_on(problem, source, **params):
+    results = allocenv.evaluate(problem, instances=source, against="naive,rule", limit=2, progress=False, **params)
+    return [row.objective for row in results.rows]
+
+
+@pytest.mark.slow
+@examples(15)
+@given(
+    cuts=st.sets(st.integers(1, 599), min_size=1, max_size=4).map(sorted),
+    file_names=st.lists(names, min_size=5, max_size=5, unique=True),
+    max_requests=st.sampled_from([None, 150, 450]),
+)
+def test_cutting_a_trace_into_files_changes_no_figure(cuts, file_names, max_requests, tmp_path):
+    with in_new_folder(tmp_path):
+        lines = Path(own_inputs.write_trace("whole.csv", n_requests=600)).read_text("utf-8").splitlines()
+        for name, (begin, end) in zip(file_names, pairwise([0, *cuts, len(lines)]), strict=False):
+            own_inputs.write(f"pieces/{name}.csv", lines[begin:end])
+
+        expected = figures_on("storage", "whole.csv", max_requests=max_requests)
+
+        assert figures_on("storage", "pieces", max_requests=max_requests) == expected
+
+
+def write_generations(folder, n_writes, form):
+    """Write a file for each step, as TRL does. The generation i is written at `n_writes[i]` steps in a row."""
+    header = {"responses": "prompt,completion,reward", "rewards": "prompt,reward", "counts": "prompt,correct,rollouts"}
+    for generation, n_steps in enumerate(n_writes):
+        lines = []
+        for prompt, n_correct in enumerate(np.random.default_rng(generation).integers(5, size=16)):
+            name = f"question {generation % 2}.{prompt}"
+            lines += {
+                "responses": [f"{name},answer {generation}.{index},{index < n_correct}" for index in range(4)],
+                "rewards": [f"{name},{index < n_correct}" for index in range(4)],
+                "counts": [f"{name},{n_correct},4"],
+            }[form]
+
+        for step in range(10 * generation, 10 * generation + n_steps):
+            own_inputs.write(f"{folder}/{step}.csv", [f"step,{header[form]}", *(f"{step},{line}" for line in lines)])
+    return folder
+
+
+@pytest.mark.slow
+@examples(10)
+@given(
+    n_writes=st.lists(st.integers(1, 4), min_size=1, max_size=4),
+    form=st.sampled_from(["responses", "rewards", "counts"]),
+)
+def test_repeating_the_generations_of_a_log_changes_no_figure(n_writes, form, tmp_path):
+    with in_new_folder(tmp_path):
+        once = write_generations("once", [1] * len(n_writes), form)
+        repeated = write_generations("repeated", n_writes, form)
+
+        assert figures_on("budget", repeated) == figures_on("budget", once)
+        assert allocenv.plan("budget", repeated).rollouts == allocenv.plan("budget", once).rollouts
 
 
 SETTINGS = st.fixed_dictionaries(

@@ -27,5 +27,11 @@ def largest_share(parts: Iterable[object], sketches: Sequence[str]) -> float:
     return max((len(hashes.intersection(sample)) / len(sample) for sample in samples if sample), default=0.0)
 
 
+def near_copies(all_parts: Sequence[Sequence[object]]) -> list[int]:
+    """Return the indices of the instances that contain most of an earlier one, given the parts of each."""
+    sketches = [sketch_of(parts) for parts in all_parts]
+    return [index for index, parts in enumerate(all_parts) if largest_share(parts, sketches[:index]) >= NEAR_COPY_SHARE]
+
+
 def _hashes(parts: Iterable[object]) -> set[str]:
     return {checksum(repr(part))[:HASH_DIGITS] for part in parts}

@@ -34,6 +34,7 @@ from allocenv.problems.registry import PROBLEMS, built_in, spec_of, split_form
 from allocenv.problems.unused_params import validate_params_used
 from allocenv.problems.variants import changed_defaults
 from allocenv.utils.errors import ArgumentError, UserError
+from allocenv.utils.files.io import missing_file
 
 #: The rate for new weights undoes in one update much of what trained ones know.
 LEARNING_RATE_FACTOR = 0.2
@@ -121,7 +122,7 @@ def _with_split(adapted: Adapted, planners_params: PlannersParams) -> Adapted:
     data = str(config.input)
     problem = config.make_validation_problem()
     if not os.path.exists(data) and not (problem.instances_share_data and is_public_recording(problem, data)):
-        raise ArgumentError(f"`input`: {data}: there is no such file or folder.")
+        raise missing_file(data)
 
     if is_stored_set(data):
         split = split_files(member_files(Path(data)))

@@ -1,13 +1,9 @@
 """Checks before a run starts that its training, validation and test data are separate."""
 
-from collections.abc import Sequence
-
 from allocenv.agents.acting.training_data import RunData, count_seen, count_shared, training_instances
 from allocenv.agents.config import RunConfig, build_problem
-from allocenv.core import Instance, Problem
 from allocenv.core.instances.instance_sets import INSTANCES_PER_SET, TEST
 from allocenv.core.instances.own_data import all_instances
-from allocenv.problems.registry import spec_of
 from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import InputError
 
@@ -26,9 +22,6 @@ def validate_test_data(config: RunConfig, data: RunData) -> None:
                 when = "" if config.init is None else f", now or in {config.init}"
                 statement = f"the test would repeat data that the agent is {role} on{when}. It is in {label}"
                 raise InputError.saying(config.input, f"{statement}. Remove the repeated data from the input")
-
-    if config.test_files:
-        _validate_no_copies(config.input, problem, members)
 
 
 def warn_of_seen_validation(config: RunConfig, data: RunData) -> None:
@@ -49,12 +42,3 @@ def warn_of_seen_validation(config: RunConfig, data: RunData) -> None:
             f"Warning: {n_shared} of the {len(instances)} validation instances overlap with the training data, so the "
             "validation scores will be too high. Remove the repeated data from one of the two."
         )
-
-
-def _validate_no_copies(source: str, problem: Problem, members: Sequence[tuple[str, Instance]]) -> None:
-    """Raise InputError if two test files hold the same instance, which would make the interval too narrow."""
-    label_by_content: dict[tuple[str, ...], str] = {}
-    for label, instance in members:
-        content = tuple(spec_of(problem).own_data.checksums(instance))
-        if (first := label_by_content.setdefault(content, label)) != label:
-            raise InputError.saying(source, f"the test files {first} and {label} are the same. Remove one of them")

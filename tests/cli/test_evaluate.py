@@ -83,7 +83,7 @@ def test_an_evaluation_animates_an_episode(cli, tmp_path):
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (("vm", "--instances", "nonsense"), "no such file or instance set"),
+        (("vm", "--instances", "nonsense"), "nor an instance set"),
         (("vm", "--against", "nonsense", "--limit", 1), "--against: expected names among "),
         (("vm", "--against", ",", "--limit", 1), "or all; got none"),
         (("vm", "--agent", "nowhere", "--limit", 1), "nowhere: expected a run folder"),

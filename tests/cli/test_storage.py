@@ -128,7 +128,7 @@ def test_the_agent_for_migration_comes_with_a_caution_on_a_hard_disk(cli, trace,
 def test_a_folder_without_traces_is_refused(fails, tmp_path):
     (tmp_path / "traces").mkdir()
 
-    assert "a folder without files" in fails("evaluate", "storage", "--instances", "traces", *QUICK)
+    assert "has no data files" in fails("evaluate", "storage", "--instances", "traces", *QUICK)
 
 
 def test_the_plan_has_a_setting_and_commands_for_each_stack(cli, tmp_path):
@@ -302,7 +302,7 @@ def test_invalid_lines_are_skipped_only_on_request_and_are_counted(cli, fails, t
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (("--instances", "nowhere"), "nowhere: no such file or instance set"),
+        (("--instances", "nowhere"), "nowhere: there is no such file in"),
         (("--against", "lruu"), "did you mean `lru`?"),
         (("--against", "no_prefetch"), "no_prefetch works only if you set the problem's loop="),
         (("--set", "devices=H,missing.json"), "missing.json: there is no such file"),

@@ -95,7 +95,9 @@ def test_a_file_may_hold_several_instances(files):
 
 
 def test_an_error_of_the_reader_names_the_file(files):
-    with pytest.raises(RuntimeError, match=r"README\.md.*file_pattern"):
+    (files / "solve.sh").write_text("no instance")
+
+    with pytest.raises(RuntimeError, match=r"solve\.sh.*file_pattern"):
         allocenv.evaluate(registered(file_pattern="*"), instances=files)
 
 

@@ -177,7 +177,7 @@ def convert_command(
     from allocenv.problems.storage.readers.write import validate_format, write_trace
 
     validate_format(to, "--to")
-    result = _read_trace(TraceOptions(input, format, limit, skip_bad, sort, columns))
+    result = _read_trace(input, TraceOptions(format, limit, skip_bad, sort, columns))
     losses = write_trace(result.trace, output, to)
 
     typer.echo(f"Written: {output} ({len(result.trace)} requests as {to}, from {result.format})")
@@ -199,15 +199,15 @@ def statistics_command(
     from allocenv.problems.storage.instances.sources import TraceOptions
     from allocenv.tools.storage.trace_statistics import print_statistics
 
-    result = _read_trace(TraceOptions(input, format, limit, skip_bad, sort, columns))
+    result = _read_trace(input, TraceOptions(format, limit, skip_bad, sort, columns))
     print_statistics(result.trace, result.format)
 
 
-def _read_trace(options: "TraceOptions") -> "ReadResult":
+def _read_trace(name: str, options: "TraceOptions") -> "ReadResult":
     """Read a trace, and print its format and what was skipped."""
     from allocenv.problems.storage.instances.sources import reading_notes
 
-    result = options.read()
+    result = options.read(name)
     for line in reading_notes(result):
         typer.echo(line)
     return result

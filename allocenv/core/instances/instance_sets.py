@@ -14,6 +14,7 @@ import numpy as np
 from allocenv.core.types import Instance
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import UserError
+from allocenv.utils.files.io import missing_file
 from allocenv.utils.hashing import fingerprint
 
 TEST = "test"  # held out: used for neither training, tuning nor the choice of a checkpoint
@@ -86,7 +87,7 @@ def label_distinct(name: str, instances: Iterable[Instance]) -> Iterator[tuple[s
 def unknown_set(name: str, known: Iterable[str]) -> UserError:
     """Return the error for a name that is neither a set nor a file."""
     known = list(known)
-    return UserError(f"{name}: no such file or instance set{did_you_mean(name, known)}. The sets: {', '.join(known)}.")
+    return missing_file(name, f", nor an instance set{did_you_mean(name, known)}. The sets: {', '.join(known)}")
 
 
 def bare_name(name: str, version: int) -> str:

@@ -7,8 +7,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from allocenv.core.instances.instance_sets import TEST
-from allocenv.core.instances.supply import expand_folders, prefer_paths
+from allocenv.core.instances.supply import prefer_paths
 from allocenv.core.types import Instance
+from allocenv.utils.files.folders import list_data
 from allocenv.utils.hashing import fingerprint
 
 TEST_SHARE = 1 / 3
@@ -63,9 +64,7 @@ def split_files(files: Sequence[str | Path], built_in_names: Container[str] = ()
 
 def split_folder(problem: Any) -> DataSplit:
     """Divide a source in which each file stands for itself."""
-    pattern = getattr(problem, "file_pattern", "*")
-    patterns = [pattern] if isinstance(pattern, str) else pattern
-    files = [file for file in expand_folders([problem.source]) if any(map(Path(file).match, patterns))]
+    files = list_data([problem.source], patterns=getattr(problem, "file_pattern", "*"))
     return split_files(files, problem.built_in_sources)
 
 

@@ -26,8 +26,9 @@ from allocenv.core.instances.instance_sets import TEST, label_distinct
 from allocenv.core.instances.stored_sets import is_stored_member, is_stored_set, read_members
 from allocenv.core.types import Array
 from allocenv.utils.code.imports import import_object, is_import_path
-from allocenv.utils.errors import InputError, UserError
-from allocenv.utils.files.io import visible_entries
+from allocenv.utils.errors import UserError
+from allocenv.utils.files.folders import list_data, validate_distinct
+from allocenv.utils.files.io import missing_file
 from allocenv.utils.files.names import distinct_names
 from allocenv.utils.hashing import fingerprint
 
@@ -221,16 +222,16 @@ def read_files(
         try_out: starts an episode, so that an instance which was misread fails under the name of its file.
 
     Raises:
-        UserError: a file is missing, or there is no instance.
+        UserError: a file is missing or repeats another, or there is no instance.
     """
-    patterns = (pattern,) if isinstance(pattern, str) else pattern
-    files = [Path(name) for name in expand_folders(names) if name in names or any(map(Path(name).match, patterns))]
+    files = [Path(name) for name in list_data(names, patterns=pattern)]
     labels = distinct_names([file.stem for file in files], files)
 
     instances: dict[str, Any] = {}
+    places: list[str] = []
     for label, file in zip(labels, files, strict=True):
         if not file.is_file():
-            raise UserError(f"source: {file}: no such file or folder.")
+            raise missing_file(str(file))
 
         try:
             content = read(file)
@@ -242,6 +243,7 @@ def read_files(
             for instance in named.values():
                 try_out(instance)
             instances |= named
+            places += [str(file) if len(named) == 1 else f"{name} of {file}" for name in named]
         except UserError as error:
             if file.name in str(error):
                 raise
@@ -251,8 +253,9 @@ def read_files(
             raise RuntimeError(f"The error above arose with {file}. {advice}.") from error
 
     if not instances:
-        expected = f"instances in files named {' or '.join(patterns)}"
-        raise UserError(f"source: expected {expected}, found none in {', '.join(names)}.")
+        raise UserError(f"source: expected instances, found none in {', '.join(names)}.")
+
+    validate_distinct(places, map(fingerprint, instances.values()))
     return InstanceList(instances)
 
 
@@ -283,19 +286,6 @@ def prefer_paths(source: Any, built_in_names: Container[str]) -> Any:
     if paths == list(names):
         return source
     return paths[0] if len(paths) == 1 else tuple(paths)
-
-
-def expand_folders(names: Sequence[str], built_in_names: Container[str] = ()) -> list[str]:
-    """Return the names, with each folder replaced by its files. Raises InputError if a folder has none."""
-    expanded = []
-    for name in names:
-        if name in built_in_names or not os.path.isdir(name):
-            expanded.append(name)
-        elif files := [str(entry) for entry in visible_entries(Path(name)) if entry.is_file()]:
-            expanded += files
-        else:
-            raise InputError(name, "source", "a folder without files", "at least one file")
-    return expanded
 
 
 def describe_source(source: object) -> str:

@@ -57,6 +57,8 @@ class Report(NamedTuple):
         outside_training: (problem, an agent's parameters in training) -> a difference between the two that may
             impair the agent, in words that follow "was trained"; empty if there is none.
         best_known: the best known objective by the name of an instance, with its natural sign. Tables then show gaps.
+        data_fault: (problem) -> why the user's data in its source cannot decide which method to use, as a clause such
+            as `the log seems to be filtered`; empty if it can.
     """
 
     baselines: Callable[[Any], Baselines] | None = None
@@ -70,3 +72,4 @@ class Report(NamedTuple):
     best_known: Mapping[str, float] = {}
     metric_labels: Mapping[str, str] = {}
     outside_training: Callable[[Any, Mapping[str, Any]], str] = lambda problem, training_params: ""
+    data_fault: Callable[[Any], str] = lambda problem: ""

@@ -100,7 +100,7 @@ def _why_unfair(results: ResultData) -> str:
             return f"the test is not fair to {method} ({results.warnings[method].lower()})"
         if method in results.validated:
             return f"the checkpoint of {method} was chosen on some of these instances"
-    return ""
+    return results.data_fault
 
 
 def _effort(summary: MethodSummary) -> int:

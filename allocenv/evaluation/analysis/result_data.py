@@ -44,6 +44,7 @@ class ResultData:
     name_ending: str = ""  # the parameters that tell this setting of the problem from others, such as `-n_pms=20`
     origin: str = ""  # where the instances come from, such as `synthetic data`
     validated: tuple[str, ...] = ()  # the methods whose checkpoints these instances have chosen; they get no verdict
+    data_fault: str = ""  # why these instances cannot decide which method to use, as a clause
 
     @property
     def name(self) -> str:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
 
 from allocenv.agents.acting.agent import Agent
+from allocenv.agents.acting.similarity import near_copies
 from allocenv.agents.config import build_problem
 from allocenv.core import Instance, Problem
 from allocenv.core.instances.instance_sets import (
@@ -84,6 +85,7 @@ class Setting(NamedTuple):
     origin: str = ""  # where the instances come from, such as `synthetic data`
     n_for_verdict: int = 0  # to how many instances a generated test set is extended if no search has to play them
     with_rivals: bool = False  # whether the problem's best heuristic was tuned for another setting; see `scale_methods`
+    data_fault: str = ""  # see `Report.data_fault`
 
     @property
     def is_generated(self) -> bool:
@@ -167,6 +169,9 @@ def choose_setting(
 
     problem_name = form_name(problem_name, all_params)
     notes = [*_parameter_notes(problem_name, all_params), *spec_of(problem).report.notes(problem, instance_list)]
+    is_users_data = set_name in SAMPLED_SETS and _reads_users_files(problem)
+    if is_users_data:
+        notes += _similarity_cautions(problem, labelled_instances)
     if limit is not None and len(instance_list) < limit:
         notes.append(f"The limit is {limit} instances, but this set has only {len(instance_list)}.")
     if n_that_fit is not None:
@@ -193,6 +198,7 @@ def choose_setting(
         origin=origin,
         n_for_verdict=_size_for_verdict(resized_problem, instance_list[0]) if may_extend else 0,
         with_rivals=with_rivals,
+        data_fault=spec_of(problem).report.data_fault(problem) if is_users_data else "",
     )
 
 
@@ -325,6 +331,20 @@ def _parameter_notes(problem_name: str, params: Mapping[str, Any]) -> list[str]:
     _, form_params = split_form(problem_name)
     other_params = {name: value for name, value in params.items() if name not in form_params}
     return [f"Parameters: {_format_params(other_params)}."] if other_params else []
+
+
+def _similarity_cautions(problem: Problem, instances: Sequence[tuple[str, Instance]]) -> list[str]:
+    """Return a caution if some instances are nearly equal, since the intervals take them as independent."""
+    own_data = spec_of(problem).own_data
+    copies = near_copies([list(own_data.parts(instance)) for _, instance in instances])
+    if not copies:
+        return []
+
+    example, _ = instances[copies[0]]
+    return [
+        f"Caution: {len(copies)} of these {len(instances)} instances, such as {example}, share most of their "
+        f"{own_data.parts_name} with an earlier one. The intervals take them as independent, and so are too narrow."
+    ]
 
 
 def _training_notes(problem: Problem, agent_groups: Mapping[str, Sequence[Agent]]) -> list[str]:

@@ -190,6 +190,7 @@ def _results_without_rows(
         },
         name_ending=job.name_ending,
         origin=setting.origin,
+        data_fault=setting.data_fault,
         validated=tuple(row for name in overlaps for row in (name, *job.search_rows(name))),
     )
 

@@ -13,6 +13,7 @@ from allocenv.core.solving.rollout import rollout
 from allocenv.problems.budget.instances.pool import Instance
 from allocenv.problems.budget.instances.recorded import SimulatedLog
 from allocenv.problems.budget.problem import Budget
+from allocenv.problems.budget.readers.filters import FILTER_WARNING, FILTERED
 from allocenv.problems.budget.reward import GRPO_GROUP
 from allocenv.problems.budget.solvers.planned import PlannedPolicy, equal_groups
 from allocenv.problems.budget.solvers.registry import EQUAL_GROUP_SIZES, RULE_NAME, UNEQUAL_GROUP_RULES
@@ -56,8 +57,20 @@ def table(problem: Budget, instances: Mapping[str, Instance], rows: Sequence[Row
 
 
 def notes(problem: Budget, instances: Sequence[Instance]) -> list[str]:
-    """Return how each log compares with its simulation, and a caution if the pools have prompts in common."""
-    return [*(_log_note(path, log) for path, log in problem.source_logs.items()), *_reuse_cautions(instances)]
+    """Return how each log compares with its simulation, and cautions about a filter and about reused prompts."""
+    log_notes = [_log_note(path, log) for path, log in problem.source_logs.items()]
+    filter_cautions = [f"Caution: {warning}"] if (warning := filter_warning(problem)) else []
+    return [*log_notes, *filter_cautions, *_reuse_cautions(instances)]
+
+
+def data_fault(problem: Budget) -> str:
+    """Return why the problem's logs are no fair sample of its prompts; empty if they seem to be."""
+    return FILTERED if any(log.seems_filtered for log in problem.source_logs.values()) else ""
+
+
+def filter_warning(problem: Budget) -> str:
+    """Return the `data_fault` with its consequence and its remedy."""
+    return FILTER_WARNING if data_fault(problem) else ""
 
 
 def _log_note(path: str, log: SimulatedLog) -> str:
@@ -93,5 +106,10 @@ METRIC_LABELS = {
 }
 
 REPORT = Report(
-    metric_labels=METRIC_LABELS, baselines=lambda problem: BASELINES, notes=notes, excerpt=excerpt, table=table
+    metric_labels=METRIC_LABELS,
+    baselines=lambda problem: BASELINES,
+    notes=notes,
+    data_fault=data_fault,
+    excerpt=excerpt,
+    table=table,
 )

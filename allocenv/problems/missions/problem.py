@@ -30,7 +30,6 @@ from allocenv.problems.missions.reward.objective import end_of_day
 from allocenv.problems.missions.routing.model import Objective, Schedule
 from allocenv.problems.missions.state import N_TEAMS, READY, State, empty_state, to_schedule
 from allocenv.utils.errors import UserError
-from allocenv.utils.files.names import distinct_names
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -153,14 +152,7 @@ class Missions(Problem[State, MissionInstance]):
             return ()
 
         task_table = None if self.task_table is None else Path(self.task_table)
-        missions, files = [], []
-        for path in map(Path, source_names(self.source)):
-            for mission in read_missions(path, task_table, self._file_settings, self.carry):
-                missions.append(mission)
-                files.append(path / mission.name if path.is_dir() else path)
-
-        names = distinct_names([mission.name for mission in missions], files)
-        return tuple(replace(mission, name=name) for mission, name in zip(missions, names, strict=True))
+        return read_missions(source_names(self.source), task_table, self._file_settings, self.carry)
 
     @cached_property
     def _generator(self) -> MissionGenerator:

@@ -38,11 +38,12 @@ def split(problem: Storage) -> DataSplit:
     if len(traces) == 1:
         held_out = f"requests {len(traces[0]) // 2 + 1:,} to {len(traces[0]):,} of {problem.source}"
 
+    notes = problem.source_traces.notes
     if max(map(len, traces)) != problem.max_requests:
-        return DataSplit(held_out)
+        return DataSplit(held_out, note=" ".join(notes))
 
-    note = f"Only the first {problem.max_requests:,} requests are read; --set max_requests=N changes that."
-    return DataSplit(held_out, {"params.max_requests": problem.max_requests}, note)
+    limit_note = f"Only the first {problem.max_requests:,} requests are read; --set max_requests=N changes that."
+    return DataSplit(held_out, {"params.max_requests": problem.max_requests}, " ".join([limit_note, *notes]))
 
 
 def training_data(problem: Storage) -> Iterable[Window]:

@@ -24,7 +24,6 @@ from allocenv.core.instances.supply import (
     InstanceList,
     Supply,
     UserSource,
-    expand_folders,
     find_supply,
     source_entries,
 )
@@ -57,7 +56,7 @@ from allocenv.problems.storage.instances.sets import (
     with_other_future,
     with_other_held_out,
 )
-from allocenv.problems.storage.instances.sources import REAL_TRACES, TraceOptions, known_traces
+from allocenv.problems.storage.instances.sources import REAL_TRACES, SourceTraces, TraceOptions, known_traces
 from allocenv.problems.storage.instances.supplied import GeneratedWindows, ListedWindows, as_replay
 from allocenv.problems.storage.instances.synthetic import N_MIGRATION_TRACES, SET_SIZES, synthetic_traces
 from allocenv.problems.storage.invariants import check_episode
@@ -76,7 +75,6 @@ from allocenv.problems.storage.simulator.state import empty_state, reset_state
 from allocenv.problems.storage.simulator.system import DEFAULT_BURST_RESERVE, CompiledSystem, System, parse_capacities
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.errors import UserError
-from allocenv.utils.files.names import data_name, distinct_names
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -121,7 +119,8 @@ class Storage(Problem[BatchState, Window]):
     Args:
         mode: `placement` or `migration`; see `modes/`.
         source: trace files, folders or comma-separated names from `allocenv list storage`; a list of traces or of
-            windows; or a function of `rng` that returns either, with other seeds for validation and test.
+            windows; or a function of `rng` that returns either, with other seeds for validation and test. Files whose
+            clocks follow each other are joined into one trace.
             Training, with its rewards and its validation, sees only the first half of what is read of each trace, and
             the instance set `test` measures the second. Without a source, training sees only a mix of synthetic
             traces, from read-heavy to write-heavy, and `validation` and `test` hold others of the same kinds.
@@ -268,9 +267,14 @@ class Storage(Problem[BatchState, Window]):
         if self.instance_supply is not None:
             return self._windows_of([self._as_given(instance) for instance in self.instance_supply.examples])
 
-        if names := source_entries(self.source):
-            return self._first_halves(self._read_all(names))
+        if self.source_traces.groups:
+            return self._first_halves(self.source_traces.groups)
         return cast(WindowSource, self.source)
+
+    @cached_property
+    def source_traces(self) -> SourceTraces:
+        """The traces of the names, files and folders in `source`; none if it has another form."""
+        return self._read(source_entries(self.source) if self.instance_supply is None else ())
 
     def setup(self, index: int) -> Setup:
         """Return one of the traces of `windows` on one of the `systems`, with a horizon; computed on first use."""
@@ -530,20 +534,10 @@ class Storage(Problem[BatchState, Window]):
         arguments = (trace.requests, system, params, tables, example_state, actions, Outcome.zeros(1), 0, 1)
         return direct(MODES[self.mode].step, *arguments)
 
-    def _read_all(self, names: Sequence[str]) -> tuple[tuple[Trace, ...], ...]:
-        """Return the traces of each built-in name and each file. A file's trace gets a name that no other has."""
-        from allocenv.problems.storage.readers.blktrace import one_per_recording
-
-        entries = one_per_recording(expand_folders(names, self.built_in_sources))
-        labels = distinct_names([data_name(entry) for entry in entries], entries)
-        return tuple(map(self._read, entries, labels))
-
-    def _read(self, name: str, label: str = "") -> tuple[Trace, ...]:
-        options = TraceOptions(name, self.format, self.max_requests, self.skip_bad, self.sort, self.columns)
-        traces = options.read_group()
-        if name not in self.built_in_sources:
-            traces = tuple(replace(trace, name=label) for trace in traces)
-        return tuple(map(self._with_clock, traces))
+    def _read(self, names: Sequence[str]) -> SourceTraces:
+        options = TraceOptions(self.format, self.max_requests, self.skip_bad, self.sort, self.columns)
+        traces = options.read_source(names)
+        return traces._replace(groups=tuple(tuple(map(self._with_clock, group)) for group in traces.groups))
 
     def _as_given(self, instance: Trace | Window) -> Trace | Window:
         """Return a user's window as it is, and a trace under the parameters that apply to reading one."""
@@ -572,7 +566,7 @@ class Storage(Problem[BatchState, Window]):
         if set_name == HOSTING:
             return map(self._as_read, hosting_replays())
         if set_name in REAL_TRACES:
-            return map(replay_of, self._read(set_name))
+            return map(replay_of, self._read([set_name]).groups[0])
         return map(replay_of, self.windows.test_traces())
 
     def _synthetic_replays(self, set_name: str, n_traces: int) -> Iterator[tuple[str, Window]]:

@@ -220,6 +220,7 @@ REPORT = Report(
     metric_labels=METRIC_LABELS,
     outside_training=outside_training,
     baselines=baselines,
+    notes=lambda problem, windows: problem.source_traces.notes,
     excerpt=excerpt_of,
     source=lambda window: window.recording,
     curves=episode_curves,

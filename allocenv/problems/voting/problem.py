@@ -10,7 +10,7 @@ from typing_extensions import Self
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
 from allocenv.core.instances.instance_sets import TEST, VALIDATION, GeneratedSet, sample_set, unknown_set
-from allocenv.core.instances.supply import InstanceList, Supply, UserSource, expand_folders, find_supply, source_names
+from allocenv.core.instances.supply import InstanceList, Supply, UserSource, find_supply, source_names
 from allocenv.core.problem.transition import EpisodeState
 from allocenv.core.resource_state import check
 from allocenv.problems.voting import model, observation
@@ -137,13 +137,12 @@ class Voting(Problem[State, Questions]):
     @cached_property
     def recordings(self) -> tuple[Recording, ...]:
         """All recordings of the source; none for the generator or an `instance_supply`."""
-        from allocenv.problems.voting.readers.recordings import load_recordings
+        from allocenv.problems.voting.readers.recordings import load_source
 
         if self.instance_supply is not None or self.source == SYNTHETIC:
             return ()
         if names := source_names(self.source):
-            files = expand_folders(names, PUBLISHED_FILES)
-            return tuple(recording for file in files for recording in load_recordings(file, self.columns))
+            return load_source(names, self.columns)
         return cast(tuple[Recording, ...], self.source)
 
     @cached_property

@@ -45,10 +45,16 @@ def read_content(path: str | os.PathLike[str]) -> bytes:
     return data
 
 
+def missing_file(source: str, hint: str = "") -> InputError:
+    """Return the error for a file that does not exist. It names the folder in which a relative path was looked for."""
+    place = "" if os.path.isabs(source) else f" in {os.getcwd()}"
+    return InputError.saying(source, f"there is no such file{place}{hint}")
+
+
 def unreadable(source: str, error: OSError | ValueError) -> InputError:
     """Return the error for a file that cannot be opened or read. Python raises ValueError for a name with a NUL."""
     if isinstance(error, FileNotFoundError):
-        return InputError.saying(source, "there is no such file")
+        return missing_file(source)
     if isinstance(error, IsADirectoryError) or (os.name == "nt" and os.path.isdir(source)):  # Windows denies access
         return InputError.saying(source, "this is a folder, not a file")
     return InputError.saying(source, f"the file cannot be read: {reason_of(error)}")

@@ -82,7 +82,7 @@ def test_an_unknown_constraint_is_refused_unless_it_is_carried():
 
 
 @pytest.mark.parametrize(
-    ("file_name", "message"), [("jobs.csv", "found 'jobs.csv', expected pairs"), ("notes.md", "found 'no missions'")]
+    ("file_name", "message"), [("jobs.csv", "found 'jobs.csv', expected pairs"), ("notes.md", "has no data files")]
 )
 def test_a_folder_without_whole_missions_is_refused(file_name, message, tmp_path):
     (tmp_path / file_name).write_text("id\n")

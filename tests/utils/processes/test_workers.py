@@ -67,7 +67,7 @@ def test_a_worker_gets_the_arguments_as_they_were_and_the_trust_in_code(worker):
 
 
 def test_bad_input_stays_one_error_when_it_comes_from_a_worker(worker):
-    with pytest.raises(allocenv.UserError, match=r"^missing.json: there is no such file\.$"):
+    with pytest.raises(allocenv.UserError, match=r"^missing.json: there is no such file in .*\.$"):
         worker.submit(allocenv.plan, "vm", "missing.json").result()
 
 

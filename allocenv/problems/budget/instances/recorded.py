@@ -13,9 +13,8 @@ from allocenv.problems.budget.instances.log_rates import Visits, draw_rates, mix
 from allocenv.problems.budget.instances.pool import CORRECT, N_LENGTHS, N_STAGES, WRONG, Pool, as_lengths
 from allocenv.problems.budget.reward import GRPO_GROUP
 from allocenv.utils.display.log import warn_once
-from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import InputError
-from allocenv.utils.files.io import FileVersion
+from allocenv.utils.files.io import FileVersion, missing_file
 from allocenv.utils.files.paths import data_file
 from allocenv.utils.hashing import checksum
 
@@ -43,6 +42,7 @@ class SimulatedLog(NamedTuple):
     passes: float  # the log's rollouts, as passes over its prompts with groups of 8
     logged_mixed: float  # the share of its groups that have both outcomes
     simulated_mixed: float  # the expected share, if the same groups were sampled from the pool
+    seems_filtered: bool
 
 
 def load_pools(source: str | os.PathLike[str], columns: str | None = None) -> dict[str, Pool]:
@@ -61,8 +61,7 @@ def load_pools(source: str | os.PathLike[str], columns: str | None = None) -> di
 def load_log(name: str, columns: str | None = None) -> SimulatedLog:
     """Return the simulation of a rollout log. Raises InputError if the log is missing or invalid."""
     if not Path(name).exists():
-        names = (SYNTHETIC, *PUBLISHED_FILES)
-        raise InputError(name, "source", name, f"{', '.join(names)} or a rollout log{did_you_mean(name, names)}")
+        raise missing_file(name, f", nor a built-in source ({', '.join((SYNTHETIC, *PUBLISHED_FILES))})")
     return _simulate_log(FileVersion.of(Path(name)), columns)
 
 
@@ -81,9 +80,9 @@ def _simulate_log(version: FileVersion, columns: str | None) -> SimulatedLog:
 
     source = _source_numbers(history.sources)
     prompts = _outcomes_by_prompt(history)
-    pool = Pool(draw_rates(prompts, source, history.ids), _lengths(history), source, _keys(history.ids))
+    pool = Pool(draw_rates(prompts, source, history.identities), _lengths(history), source, _keys_of_log(history))
     passes = float(history.rollouts.sum()) / (GRPO_GROUP * pool.n_prompts)
-    return SimulatedLog(pool, passes, *mixed_shares(prompts, pool.rates))
+    return SimulatedLog(pool, passes, *mixed_shares(prompts, pool.rates), history.seems_filtered)
 
 
 def _pool_of_published_run(history: "RolloutHistory") -> Pool:
@@ -161,6 +160,13 @@ def _quantiles(values: Array) -> Array:
     ranks = (np.arange(N_LENGTHS) + 0.5) * len(values) / N_LENGTHS
     quantiles: Array = np.sort(values)[ranks.astype(int)]
     return quantiles
+
+
+def _keys_of_log(history: "RolloutHistory") -> LongArray:
+    """Return the prompts' keys. The last bit chooses the half, and stays the same if the data set gets a name."""
+    names = zip(history.identities, history.sources, strict=True)
+    keys = _keys(f"{identity}\n{source}" if source else identity for identity, source in names)
+    return (keys & ~1) | (_keys(history.identities) & 1)
 
 
 def _keys(ids: Iterable[str]) -> LongArray:

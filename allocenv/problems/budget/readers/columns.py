@@ -8,13 +8,17 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from allocenv.utils.display.shell import command_line
-from allocenv.utils.display.spelling import closest_name
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, one_line
 
 OUTCOME_FIELDS = ("correct", "pass_rate", "rollouts", "reward")
 FIELDS = ("prompt_id", *OUTCOME_FIELDS, "step", "tokens", "source")
 VALID_OUTCOME_SETS = ({"correct", "rollouts"}, {"pass_rate", "rollouts"}, {"reward"}, {"correct"})
 COLUMNS_EXAMPLE = "prompt_id=uid,reward=accuracy"
+COLUMNS_TEMPLATE = (
+    "If a line is one rollout, pass --columns prompt_id=NAME,reward=NAME. If it is a group, pass --columns "
+    "prompt_id=NAME,correct=NAME,rollouts=NAME, or pass_rate=NAME in place of correct"
+)
+MAX_LISTED_CHARACTERS = 350
 TERM_SEPARATOR = "+"  # as in `--columns reward=math+code`
 
 # Column names in trainer logs
@@ -24,15 +28,6 @@ VERL_REWARD_COLUMN = "score"
 VERL_ACCURACY_COLUMN = "acc"  # correctness alone, without any penalties
 TRL_COLUMNS = ("step", "prompt", "completion", "advantage")  # its other columns are the reward functions
 
-#: What other tools call the fields. These names are only suggested in error messages, never used silently.
-SYNONYMS = {
-    "prompt_id": ("id", "problem_id", "question_id", "uid"),
-    "correct": ("n_correct", "num_correct", "passed", "successes"),
-    "pass_rate": ("accuracy", "success_rate", "solve_rate", "pass@1", "rate"),
-    "rollouts": ("n", "total", "samples", "num_samples", "n_rollouts", "attempts"),
-    "reward": ("rewards", "acc"),
-}
-MIN_SPELLING_SIMILARITY = 0.8
 CORRECTNESS_PATTERN = re.compile("accura|(?<![a-z])acc(?![a-z])|correct|success|solved|passed", re.IGNORECASE)
 
 
@@ -82,8 +77,8 @@ def match_columns(source: str, line: int, columns: list[str], overrides: Mapping
         column_of["reward"] = TERM_SEPARATOR.join(reward_functions)
 
     if "prompt_id" not in column_of or _outcomes(column_of) not in VALID_OUTCOME_SETS:
-        expected = "prompt_id plus either correct and rollouts, pass_rate and rollouts, or the reward of each rollout"
-        raise InputError(source, location, ", ".join(columns) or "nothing", expected + _suggestion(columns, column_of))
+        found = f"its columns are {one_line(', '.join(columns), MAX_LISTED_CHARACTERS) or 'missing'}"
+        raise InputError.saying(source, f"{found} (line {line}). {COLUMNS_TEMPLATE}")
     return LogHeader(columns, column_of, reward_terms or reward_functions, is_one_term_per_line=bool(reward_functions))
 
 
@@ -148,24 +143,3 @@ def _completed(named: set[str], columns: Sequence[str]) -> set[str]:
     """Return the first valid set of outcome fields that has the user's, and columns for the rest; or else all."""
     fitting = (fields for fields in VALID_OUTCOME_SETS if named and named <= fields <= {*named, *columns})
     return next(fitting, set(OUTCOME_FIELDS))
-
-
-def _suggestion(columns: Sequence[str], column_of: Mapping[str, str]) -> str:
-    """Suggest a `--columns` value that would supply the missing fields, or return an empty string."""
-    guesses = {}
-    for column in columns:
-        field = None if column in FIELDS else _guess_field(column)
-        if field and field not in column_of:
-            guesses[field] = column
-
-    if not guesses:
-        return ""
-    option = ",".join(f"{field}={column}" for field, column in guesses.items())
-    return f" (do you mean --columns {command_line(option)}?)"
-
-
-def _guess_field(column: str) -> str | None:
-    for field, synonyms in SYNONYMS.items():
-        if column.lower() in synonyms:
-            return field
-    return closest_name(column, FIELDS, MIN_SPELLING_SIMILARITY)

@@ -6,11 +6,9 @@ from typing import TypeAlias
 
 from allocenv.utils.code.imports import require
 from allocenv.utils.errors import InputError
-from allocenv.utils.files.compressed import COMPRESSION_SUFFIXES
 from allocenv.utils.files.io import decode_text, read_content
 from allocenv.utils.files.tables import read_json_lines, read_records
 
-SUFFIXES = (".parquet", ".jsonl", ".json", ".csv", *COMPRESSION_SUFFIXES)  # the file types that are read from a folder
 PARQUET_MAGIC = b"PAR1"
 
 Lines: TypeAlias = Iterator[tuple[int, Mapping[str, object]]]  # (line number, cells by column name)

@@ -22,15 +22,14 @@ Rollouts with an empty or NaN reward are skipped. Trainer log folders, with one 
 - verl's `rollout_data_dir`: JSON lines with input, output, gts, score and step. `turns.py` joins a rollout's turns.
 
 If a log has `acc` as well as a reward, `acc` is used, because the reward may include length or format penalties.
-`questions.py` distinguishes questions that have the same text.
+`questions.py` distinguishes questions that have the same text, and `repeats.py` finds repeated generations.
 """
 
 import os
 import re
-from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections import Counter, defaultdict
+from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
@@ -45,12 +44,15 @@ from allocenv.problems.budget.readers.columns import (
     reward_column_notes,
 )
 from allocenv.problems.budget.readers.correctness import RewardScale, summarise_groups
-from allocenv.problems.budget.readers.formats import SUFFIXES, read_lines
-from allocenv.problems.budget.readers.questions import QuestionFields, merged_group_notes, name_questions
+from allocenv.problems.budget.readers.filters import seems_filtered
+from allocenv.problems.budget.readers.formats import read_lines
+from allocenv.problems.budget.readers.questions import QuestionFields, identity_of, merged_group_notes, name_questions
 from allocenv.problems.budget.readers.record import EMPTY_CELLS, LogRecord
+from allocenv.problems.budget.readers.repeats import GroupSummary, repeated_steps
 from allocenv.problems.budget.readers.turns import with_turns_joined
 from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import InputError, one_line
+from allocenv.utils.files.folders import list_data, validate_distinct
 from allocenv.utils.files.graders import GraderCheck, response_key
 from allocenv.utils.files.tables import parse_columns
 
@@ -73,6 +75,7 @@ class RolloutHistory(NamedTuple):
     """G visits of P prompts, in chronological order."""
 
     ids: list[str]  # [P]  in the order of their first visit
+    identities: list[str]  # [P]  unlike its id, a prompt's identity does not depend on the others; see `identity_of`
     sources: list[str]  # [P]  NO_SOURCE if the log names none
     prompt: LongArray  # [G]  an index into `ids`
     correct: Array  # [G]  fractional if the log gives partial credit or pass rates
@@ -83,6 +86,7 @@ class RolloutHistory(NamedTuple):
     n_unscored: int  # rollouts without a reward, which were left out
     has_steps: bool
     notes: tuple[str, ...] = ()  # messages for the user about how the columns were interpreted
+    seems_filtered: bool = False  # whether the groups that were wholly right or wrong seem to have been dropped
 
     @property
     def has_tokens(self) -> bool:
@@ -100,19 +104,14 @@ def read_history(path: str | os.PathLike[str], columns: str | None = None) -> Ro
 
     Raises:
         InputError: a file cannot be read, lacks a column, has an invalid number, has fractions instead of counts,
-            holds several models, or holds a response once for each of several graders.
+            holds several models, holds a response once for each of several graders, or is a copy of another.
         UserError: `columns` is invalid.
     """
     reader = _HistoryReader(os.fspath(path), parse_columns(columns, FIELDS, COLUMNS_EXAMPLE))
-    for file in _log_files(reader.source):
-        reader.read_file(file)
+    files = list_data([reader.source])
+    contents = [reader.read_file(file) for file in files]
+    validate_distinct(files, contents)
     return reader.finish()
-
-
-def _log_files(source: str) -> list[str]:
-    if not Path(source).is_dir():
-        return [source]
-    return [os.fspath(file) for file in sorted(Path(source).iterdir()) if file.suffix in SUFFIXES]
 
 
 class _VisitKey(NamedTuple):
@@ -131,6 +130,13 @@ class _Visit:
     n_correct: float = 0.0  # from lines that describe a whole group
     n_rollouts: int = 0  # from both
     tokens: float = 0.0  # NaN if any line has none
+    lines: list[int] = field(default_factory=list)  # a hash of each one's outcome, length and response
+    responses: set[int] = field(default_factory=set)  # their hashes; empty if the log has none
+
+    def summary(self) -> GroupSummary:
+        is_mixed = 0 < self.n_correct < self.n_rollouts  # a single line may describe the whole group
+        n_distinct = len(self.responses) or max(len(set(self.lines)), 1 + is_mixed)
+        return GroupSummary(tuple(sorted(self.lines)), n_distinct)
 
 
 class _HistoryReader:
@@ -152,7 +158,7 @@ class _HistoryReader:
 
         self.visits: dict[_VisitKey, _Visit] = {}
         self.distinct_rewards: set[float] = set()
-        self.n_unscored = 0
+        self.n_unscored_by_step: Counter[float] = Counter()
         self.model_by_step: dict[tuple[str, float], object] = {}  # for each column that names one
 
         # Used to detect responses that are logged more than once
@@ -163,16 +169,18 @@ class _HistoryReader:
         self.max_correct: float | None = None
         self.fractional_count_error: InputError | None = None
 
-    def read_file(self, file: str) -> None:
-        for record in self._records(file):
-            self._add(record)
+    def read_file(self, file: str) -> Hashable:
+        """Add the lines of a file. Return a value that is equal for any file with the same lines, in any format."""
+        line_hashes = [hash(self._add(record)) for record in self._records(file)]
+        return hash(tuple(sorted(line_hashes))) if line_hashes else file
 
     def finish(self) -> RolloutHistory:
         if not self.visits:
             raise InputError(self.source, "file", "no visits", "at least one line with a prompt")
 
-        question_names, notes = name_questions(list(self.question_index))
-        notes += self._column_notes() + self._repetition_notes()
+        questions = list(self.question_index)
+        question_names, notes = name_questions(questions)
+        notes += self._drop_repeated_steps() + self._column_notes() + self._repetition_notes()
 
         keys = list(self.visits)
         if self.has_steps:
@@ -184,21 +192,25 @@ class _HistoryReader:
         self._reject_group_means()
         n_correct, reward_notes = _count_correct(visits)
         notes += reward_notes
+        n_rollouts = np.array([visit.n_rollouts for visit in visits], np.int64)
 
+        source_columns = {header.column_of["source"] for header in self.headers if "source" in header.column_of}
         prompt_of: dict[int, int] = {}  # by question, in the order of first visits
         prompts = [prompt_of.setdefault(key.question, len(prompt_of)) for key in keys]
         return RolloutHistory(
             ids=[question_names[question] for question in prompt_of],
+            identities=[identity_of(questions[question], source_columns) for question in prompt_of],
             sources=[self.source_of[question] for question in prompt_of],
             prompt=np.array(prompts, np.int64),
             correct=n_correct,
-            rollouts=np.array([visit.n_rollouts for visit in visits], np.int64),
+            rollouts=n_rollouts,
             tokens=np.nan_to_num([visit.tokens for visit in visits]).astype(np.int64),
             step=np.array([key.step for key in keys]),
             distinct_rewards=tuple(sorted(self.distinct_rewards)),
-            n_unscored=self.n_unscored,
+            n_unscored=self.n_unscored_by_step.total(),
             has_steps=bool(self.has_steps),
             notes=tuple(notes),
+            seems_filtered=not reward_notes and seems_filtered(n_correct, n_rollouts),
         )
 
     def _records(self, file: str) -> Iterator[LogRecord]:
@@ -209,7 +221,8 @@ class _HistoryReader:
                 self.headers.append(match_columns(file, line, list(columns), self.overrides))
             yield LogRecord(file, line, cells, self.headers[-1])
 
-    def _add(self, record: LogRecord) -> None:
+    def _add(self, record: LogRecord) -> Hashable:
+        """Add a line to its visit, and return what it says."""
         question = self.question_index.setdefault(record.question(), len(self.question_index))
         step = self._read_step(record)
         self._validate_one_model(record, step)
@@ -220,22 +233,43 @@ class _HistoryReader:
             key = _VisitKey(question, step, serial=0 if self.has_steps else len(self.visits) + 1)
             visit = self.visits.setdefault(key, _Visit())
             visit.n_correct += n_correct
-            visit.n_rollouts += n_rollouts
         else:
             reward = record.reward()
             if reward is None:
-                self.n_unscored += 1
-                return
+                self.n_unscored_by_step[step] += 1
+                return question, step
             self.distinct_rewards.add(reward)
+            n_correct, n_rollouts = reward, 1
             visit = self.visits.setdefault(_VisitKey(question, step, serial=0), _Visit())
             visit.rewards.append(reward)
-            visit.n_rollouts += 1
 
-        visit.tokens += record.count("tokens") if record.has_value("tokens") else np.nan
+        tokens = record.count("tokens") if record.has_value("tokens") else None
+        visit.n_rollouts += n_rollouts
+        visit.tokens += np.nan if tokens is None else tokens
 
         self.grader_check.validate(record.source, record.line, record.cells, group=(question, step))
         if (response := response_key(record.cells)) is not None:
             self.response_counts[question, step, response] += 1
+            visit.responses.add(response)
+
+        # Python hashes -1 like -2, so the outcome is compared as text.
+        content = hash((repr(float(n_correct)), n_rollouts, tokens, response))
+        visit.lines.append(content)
+        return question, step, content
+
+    def _drop_repeated_steps(self) -> list[str]:
+        """Keep only the first step at which a generation was written, and return a note if there were others."""
+        groups_by_step: defaultdict[float, dict[int, GroupSummary]] = defaultdict(dict)
+        for key, visit in self.visits.items() if self.has_steps else ():
+            groups_by_step[key.step][key.question] = visit.summary()
+
+        repeats = repeated_steps(groups_by_step)
+        self.visits = {key: visit for key, visit in self.visits.items() if key.step not in repeats}
+        for step in repeats:
+            del self.n_unscored_by_step[step]
+
+        found = f"{len(repeats):,} of the log's {len(groups_by_step):,} steps repeat the rollouts of the step before"
+        return [f"{found}, and are left out."] if repeats else []
 
     def _read_step(self, record: LogRecord) -> float:
         has_step = record.has_value("step")

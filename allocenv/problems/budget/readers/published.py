@@ -58,6 +58,7 @@ def read_grpo_run(path: Path) -> RolloutHistory:
 
     return RolloutHistory(
         ids=ids,
+        identities=ids,
         sources=[NO_SOURCE] * len(ids),
         prompt=prompt,
         correct=correct.astype(np.float64),

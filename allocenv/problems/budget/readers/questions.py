@@ -4,7 +4,7 @@ Trainers log the text of a prompt, not its id. Different questions can share a t
 """
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from typing import NamedTuple, TypeAlias
 
 #: Columns that describe the question rather than an individual rollout.
@@ -24,6 +24,14 @@ def question_details(cells: Mapping[str, object], source_column: str | None) -> 
     """Return a line's non-empty DETAIL_COLUMNS, and its source, since each data set may count its ids from 0."""
     columns = DETAIL_COLUMNS if source_column is None else dict.fromkeys([*DETAIL_COLUMNS, source_column])
     return tuple((column, repr(cells[column])) for column in columns if cells.get(column) not in (None, ""))
+
+
+def identity_of(question: QuestionFields, source_columns: Container[str]) -> str:
+    """Return what identifies a question within its data set. A log may name the data sets only once it has several."""
+    values = [
+        value.strip("'") for column, value in question.details if column not in source_columns
+    ]  # CSV has no types
+    return "\n".join([question.name, *values])
 
 
 def name_questions(questions: Sequence[QuestionFields]) -> tuple[list[str], list[str]]:

@@ -6,10 +6,13 @@ from typing import NamedTuple
 
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.readers.mission import read_mission_file
-from allocenv.problems.missions.readers.tables import TABLE_SUFFIXES, is_table
+from allocenv.problems.missions.readers.tables import is_table
 from allocenv.problems.missions.readers.to_routing import to_routing_mission
 from allocenv.utils.errors import InputError
-from allocenv.utils.files.io import visible_entries
+from allocenv.utils.files.folders import list_data, validate_distinct
+from allocenv.utils.files.io import missing_file
+from allocenv.utils.files.names import distinct_names
+from allocenv.utils.hashing import fingerprint
 
 # Two tables form one mission if their names differ only in these words: monday_entities.csv and monday_tasks.csv.
 ENTITIES_WORD = "entities"
@@ -24,49 +27,51 @@ class MissionPaths(NamedTuple):
 
 
 def read_missions(
-    source: Path, task_table: Path | None, settings: Mapping[str, object], carry: Sequence[str]
+    names: Sequence[str], task_table: Path | None, settings: Mapping[str, object], carry: Sequence[str]
 ) -> tuple[MissionInstance, ...]:
-    """Return the mission in a file, or all missions in a folder, sorted by name.
+    """Return the missions in these files and folders, each named after its first file.
 
     Args:
-        source: a JSON mission, a table of entities, or a folder of these. Subfolders are not searched.
+        names: the paths of JSON missions, of tables of entities, or of folders of these.
         task_table: the table of tasks for a table of entities; by default it is found by its name.
         settings: values that override those of every file, such as `horizon`.
         carry: the names of extra fields that are not constraints.
 
     Raises:
-        InputError: a file is missing or invalid, or the folder holds no mission.
+        InputError: a file is missing or invalid, or two missions are the same.
     """
-    if task_table is not None and not is_table(source):
-        raise InputError(str(source), "task_table", str(task_table), "none, unless the source is a table of entities")
-
-    all_paths = _list_folder(source) if source.is_dir() else [_with_task_table(source, task_table)]
+    all_paths = [paths for name in names for paths in _missions_in(Path(name), task_table)]
+    main_files = [paths.main for paths in all_paths]
+    labels = distinct_names([file.name for file in main_files], main_files)
 
     missions = []
-    for paths in all_paths:
+    for paths, label in zip(all_paths, labels, strict=True):
         file = read_mission_file(paths.main, paths.tasks, carry)
         file.settings.update(settings)
-        missions.append(MissionInstance(to_routing_mission(file).problem, paths.main.name))
+        missions.append(MissionInstance(to_routing_mission(file).problem, label))
+
+    validate_distinct(main_files, map(fingerprint, missions))
     return tuple(missions)
 
 
-def _list_folder(folder: Path) -> list[MissionPaths]:
-    """Return the missions in a folder. A table without a partner is an error, so that none is left out unnoticed."""
-    files = [path for path in visible_entries(folder) if path.is_file()]
-    tables = [path for path in files if path.suffix.lower() in TABLE_SUFFIXES]
+def _missions_in(source: Path, task_table: Path | None) -> list[MissionPaths]:
+    """Return the files of each mission. A table without a partner is an error, so that none is left out unnoticed."""
+    if not source.exists():
+        raise missing_file(str(source))
+    if task_table is not None and not is_table(source):
+        raise InputError(str(source), "task_table", str(task_table), "none, unless the source is a table of entities")
+    if not source.is_dir():
+        return [_with_task_table(source, task_table)]
 
-    missions = [MissionPaths(path) for path in files if path.suffix.lower() == ".json"]
-    missions += [_with_task_table(path, None) for path in tables if ENTITIES_WORD in path.name]
+    files = [Path(name) for name in list_data([str(source)])]
+    missions = [_with_task_table(file, None) for file in files if ENTITIES_WORD in file.name or not is_table(file)]
 
-    used_files = {path for mission in missions for path in mission}
-    for path in tables:
-        if path not in used_files and path.suffix.lower() != ".txt":  # a text file may be a note
+    used_files = {file for mission in missions for file in mission}
+    for file in files:
+        if file not in used_files:
             expected = f"pairs of tables named like day1_{ENTITIES_WORD}.csv and day1_{TASKS_WORD}.csv"
-            raise InputError(str(folder), "table", path.name, expected)
-
-    if not missions:
-        raise InputError(str(folder), "folder", "no missions", "JSON missions, or tables of entities and tasks")
-    return sorted(missions, key=lambda mission: mission.main)
+            raise InputError(str(source), "table", file.name, expected)
+    return missions
 
 
 def _with_task_table(path: Path, task_table: Path | None) -> MissionPaths:

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 from allocenv.problems.missions.readers.fields import ENTITY_FIELDS, LONLAT_ALIASES, TASK_FIELDS, FieldSpec
 from allocenv.problems.missions.readers.values import parse_amount, parse_amounts, parse_names, parse_text, parse_window
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.compressed import COMPRESSION_SUFFIXES
 from allocenv.utils.files.io import read_text
 from allocenv.utils.files.tables import read_cells, read_records, separator_of, with_decimal_point
 
@@ -38,7 +39,8 @@ TASK_TABLE = TableKind(TASK_FIELDS, amount_field="needs", empty_amount_is_zero=F
 
 def is_table(path: Path) -> bool:
     """Return whether a file has the suffix of a table, and does not hold a JSON mission all the same."""
-    if path.suffix.lower() not in TABLE_SUFFIXES:
+    uncompressed = path.with_suffix("") if path.suffix.lower() in COMPRESSION_SUFFIXES else path
+    if uncompressed.suffix.lower() not in TABLE_SUFFIXES:
         return False
     return not (path.is_file() and read_text(path).lstrip().startswith("{"))
 

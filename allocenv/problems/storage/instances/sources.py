@@ -1,9 +1,11 @@
 """Looking up a trace by name: a file, a real trace from the data folder, or a synthetic trace."""
 
-from dataclasses import dataclass
+import os
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
@@ -15,11 +17,15 @@ from allocenv.problems.storage.instances.workloads import PRESETS
 from allocenv.problems.storage.instances.workstation import generate_workstation
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.display.log import warn_once
-from allocenv.utils.errors import UserError, one_line
+from allocenv.utils.errors import InputError, UserError
+from allocenv.utils.files.folders import validate_distinct
+from allocenv.utils.files.io import missing_file
+from allocenv.utils.files.names import data_name, distinct_names
 from allocenv.utils.files.paths import data_file
+from allocenv.utils.hashing import fingerprint
 
 if TYPE_CHECKING:  # a reader is imported only when a file is read
-    from allocenv.problems.storage.readers.registry import ReadResult
+    from allocenv.problems.storage.readers.registry import ReadOptions, ReadResult
 
 # The description of each real trace, by name
 REAL_TRACES = {name: dataset.description for name, dataset in DATASETS.items() if dataset.problem == "storage"}
@@ -34,6 +40,11 @@ GROUP_DESCRIPTIONS = {
 TRACES_PER_GROUP = 48
 
 NAMED = "named"  # the format of a built-in trace
+
+SEPARATE_SYSTEMS_CAUTION = (
+    "Caution: each of these {n_traces} traces counts as a system of its own, which starts with empty devices. If they "
+    "are pieces of one recording, join them into one file whose clock keeps rising."
+)
 
 
 def known_traces() -> dict[str, str]:
@@ -62,7 +73,7 @@ def find_trace(name: str, seed: int = 0) -> Trace:
         return _load_known_trace(name, seed)
     if Path(name).exists():
         return read_trace(name)
-    raise UserError(f"{one_line(name)}: there is no such file, nor a built-in trace ({', '.join(known_traces())}).")
+    raise missing_file(name, f", nor a built-in trace ({', '.join(known_traces())})")
 
 
 @cache
@@ -76,60 +87,106 @@ def _load_known_trace(name: str, seed: int) -> Trace:
     return generate(name, np.random.default_rng(seed))
 
 
+class SourceTraces(NamedTuple):
+    """The traces of the entries of a source."""
+
+    groups: tuple[tuple[Trace, ...], ...]  # a built-in name may stand for several traces
+    notes: tuple[str, ...] = ()  # which files were taken for one system, and which for several
+
+
 @dataclass(frozen=True)
 class TraceOptions:
-    """The command-line options that select a trace and say how to read it. See `read_requests`."""
+    """The options that say how to read traces. See `read_requests`."""
 
-    name: str  # a file, or a name in `known_traces`
     format: str | None = None
     limit: int | None = None
     skip_bad: bool = False
     sort: bool = False
     columns: str | None = None
 
-    def read_group(self) -> tuple[Trace, ...]:
-        """Read the traces of an entry of `source`, and log what was skipped. Raises as `read` does."""
-        if self.name in known_traces():
-            n_traces = TRACES_PER_GROUP if self.name in GROUP_GENERATORS else 1
-            return tuple(self._read_known_trace(seed).trace for seed in range(n_traces))
+    def read_source(self, names: Sequence[str]) -> SourceTraces:
+        """Read built-in traces, files and folders, and log what was skipped. Raises as `read` does."""
+        known_names = [name for name in names if name in known_traces() or not os.path.exists(name)]
+        known_groups = tuple(map(self._read_known_group, known_names))
 
-        result = self.read()
-        if result.n_skipped:
-            warn_once(_describe_skipped(result))
-        return (result.trace,)
+        paths = [name for name in names if name not in known_names]
+        files = self._read_files(paths) if paths else SourceTraces(())
+        return files._replace(groups=known_groups + files.groups)
 
-    def read(self) -> "ReadResult":
-        """Read the trace. `reading_notes` describes the result.
+    def read(self, name: str) -> "ReadResult":
+        """Read a file, a folder with the pieces of one trace, or a name in `known_traces`.
 
         Raises:
             UserError: the name is neither a file nor a known trace.
-            InputError: the file is invalid.
+            InputError: a file is invalid, or the folder holds several traces.
         """
-        from allocenv.problems.storage.readers.registry import read_requests
+        from allocenv.problems.storage.readers.pieces import group_files
+        from allocenv.problems.storage.readers.registry import read_pieces
 
-        if not Path(self.name).exists():
-            return self._read_known_trace()
+        if not Path(name).exists():
+            return self._read_known_trace(name)
 
-        return read_requests(
-            self.name,
-            self.format,
-            max_requests=self.limit,
-            skip_bad=self.skip_bad,
-            sort=self.sort,
-            columns=self.columns,
-        )
+        files, *others = group_files([name], self._file_options(), self.limit).traces
+        if others:
+            found = f"the clock of {others[0][0]} does not continue that of {files[-1]}, so these are several traces"
+            raise InputError.saying(name, f"{found}. Name one file, or a folder with the pieces of one trace")
 
-    def _read_known_trace(self, seed: int = 0) -> "ReadResult":
+        result = read_pieces(files, self._file_options(), self.limit)
+        if len(files) == 1:
+            return result
+        trace = replace(result.trace, name=data_name(name))
+        return replace(result, trace=trace, note=f"{_joining_note(files)} {result.note}".strip())
+
+    def _read_files(self, paths: Sequence[str]) -> SourceTraces:
+        """Return the traces in files and folders. Each gets a name that no other has."""
+        from allocenv.problems.storage.readers.pieces import group_files
+        from allocenv.problems.storage.readers.registry import read_pieces
+
+        grouping = group_files(paths, self._file_options(), self.limit)
+        first_files = [files[0] for files in grouping.traces]
+        labels = distinct_names([data_name(file) for file in first_files], first_files)
+        if len(paths) == len(labels) == 1 and len(grouping.traces[0]) > 1:
+            labels = [data_name(paths[0])]
+
+        traces = []
+        for files, label in zip(grouping.traces, labels, strict=True):
+            result = read_pieces(files, self._file_options(), self.limit)
+            if result.n_skipped:
+                warn_once(_describe_skipped(result))
+            traces.append(replace(result.trace, name=label))
+        if len(traces) > 1:
+            validate_distinct(first_files, (fingerprint(trace.requests) for trace in traces))
+
+        notes = [_joining_note(files) for files in grouping.traces if len(files) > 1]
+        if len(traces) > 1 and not grouping.are_simultaneous:
+            notes.append(SEPARATE_SYSTEMS_CAUTION.format(n_traces=len(traces)))
+        return SourceTraces(tuple((trace,) for trace in traces), tuple(notes))
+
+    def _file_options(self) -> "ReadOptions":
+        from allocenv.problems.storage.readers.registry import ReadOptions
+
+        return ReadOptions(self.format, self.skip_bad, self.sort, self.columns)
+
+    def _read_known_group(self, name: str) -> tuple[Trace, ...]:
+        n_traces = TRACES_PER_GROUP if name in GROUP_GENERATORS else 1
+        return tuple(self._read_known_trace(name, seed).trace for seed in range(n_traces))
+
+    def _read_known_trace(self, name: str, seed: int = 0) -> "ReadResult":
         from allocenv.problems.storage.readers.registry import ReadResult
 
-        trace = find_trace(self.name, seed)
+        trace = find_trace(name, seed)
         for option, value in (("--format", self.format), ("--columns", self.columns)):
             if value is not None:
-                raise UserError(f"{option}: not available for the built-in trace {self.name}, got {value!r}.")
+                raise UserError(f"{option}: not available for the built-in trace {name}, got {value!r}.")
 
         if self.limit is not None:
             trace = trace.head(self.limit)
         return ReadResult(trace, format=NAMED)
+
+
+def _joining_note(files: Sequence[str]) -> str:
+    names = f"{Path(files[0]).name} to {Path(files[-1]).name}"
+    return f"The {len(files)} files from {names} are joined into one trace, since their clocks follow each other."
 
 
 def reading_notes(result: "ReadResult") -> list[str]:

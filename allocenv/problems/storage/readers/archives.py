@@ -3,7 +3,6 @@
 Both are detected from the first bytes, not from the name. Nothing is extracted to the disk.
 """
 
-import re
 import tarfile
 import zipfile
 from collections.abc import Iterator
@@ -14,6 +13,7 @@ from typing import IO, cast
 
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.compressed import is_decompression_error, open_decompressed
+from allocenv.utils.files.folders import COMPANION_NAME
 from allocenv.utils.files.io import unreadable
 
 READ_BYTES = 1 << 16
@@ -21,12 +21,6 @@ READ_BYTES = 1 << 16
 ZIP_MAGIC = b"PK\x03\x04"
 TAR_MAGICS = (b"ustar\x00", b"ustar  \x00")  # POSIX and GNU
 TAR_MAGIC_POSITION = 257
-
-# Files that accompany a trace: hidden ones, such as those that macOS adds, documentation and checksums
-COMPANION_NAME = re.compile(
-    r"\..*|(readme|licen[cs]e|copying|disclaimer|notice|(md5|sha\d+)(sums?)?)(\..*)?|.*\.(md|pdf|md5|sha\d+)",
-    re.IGNORECASE,
-)
 
 
 @contextmanager

@@ -25,7 +25,7 @@ class RawRequests(NamedTuple):
 
     @classmethod
     def concatenate(cls, parts: "list[RawRequests]") -> "RawRequests":
-        """Join consecutive parts of one file."""
+        """Join consecutive parts of one trace."""
         columns = [None if arrays[0] is None else np.concatenate(arrays) for arrays in zip(*parts, strict=True)]
         return cls._make(columns)
 

@@ -6,10 +6,10 @@ was expected.
 """
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from allocenv.problems.storage.readers.archives import validate_single_trace
 from allocenv.problems.storage.readers.blktrace import files_of_recording, read_blktrace
@@ -18,7 +18,7 @@ from allocenv.problems.storage.readers.event_logs import read_blkparse, read_iol
 from allocenv.problems.storage.readers.exports import read_iotrace, read_wpa
 from allocenv.problems.storage.readers.headers import guess_columns
 from allocenv.problems.storage.readers.layouts import LAYOUT_NAMES, read_layout
-from allocenv.problems.storage.readers.raw import ErrorLog, FileContent
+from allocenv.problems.storage.readers.raw import ErrorLog, FileContent, RawRequests, Units
 from allocenv.problems.storage.readers.records import BlockIds, Vscsi, read_oracle_general, read_records, read_vscsi
 from allocenv.problems.storage.readers.repeated_rows import without_repeated_rows
 from allocenv.problems.storage.readers.sampling import columns_for_file
@@ -57,6 +57,32 @@ READERS: dict[str, Reader] = {
 
 # In these formats, a column given in sectors is easily mistaken for bytes, and one unit of time for another.
 TABULAR_FORMATS = ("columns", "iotrace", "msr", "spc", "table", "wpa", *LAYOUT_NAMES)
+
+
+class ReadOptions(NamedTuple):
+    """How to read a trace file. `read_requests` describes the options."""
+
+    format: str | None = None
+    skip_bad: bool = False
+    sort: bool = False
+    columns: str | None = None
+
+
+class TraceFile(NamedTuple):
+    """The valid requests of one file in order of time, and a report of the rest."""
+
+    path: str
+    requests: RawRequests
+    units: Units
+    format: str
+    errors: ErrorLog
+    n_non_requests: int
+    note: str
+
+    @property
+    def start_ns(self) -> int:
+        """The time of the first request, which may not fit into 64 bits; 0 without a clock."""
+        return 0 if self.requests.time is None else int(self.requests.time[0]) * self.units.time_ns
 
 
 @dataclass(frozen=True)
@@ -99,39 +125,72 @@ def read_requests(
         UserError: the options are invalid.
         InputError: the file is invalid.
     """
-    if max_requests is not None and max_requests < 1:
-        raise UserError(f"Expected max_requests >= 1, got {max_requests}.")
-    if columns is not None and format is not None:
-        raise UserError(f"--columns: cannot be combined with --format, got {format!r}.")
+    return read_pieces([os.fspath(path)], ReadOptions(format, skip_bad, sort, columns), max_requests)
 
-    path = files_of_recording(os.fspath(path))[0]
-    validate_single_trace(path)
-    format, reader, header_note = _choose_reader(path, format, columns)
 
-    errors = ErrorLog(skip_bad)
-    content = reader(path, max_requests, errors)
-    requests = validate_requests(path, content.requests, content.units, errors, sort)
-    if len(requests.position) == 0 and errors.first_error is not None:
-        raise errors.first_error
+def read_pieces(paths: Sequence[str], options: ReadOptions, max_requests: int | None) -> ReadResult:
+    """Read the consecutive files of one trace, which is named after the first. Raises as `read_requests` does."""
+    files = []
+    n_left = max_requests
+    for path in paths:
+        files.append(read_file(path, options, n_left))
+        if n_left is not None and (n_left := n_left - len(files[-1].requests.position)) == 0:
+            break
 
-    trace = build_trace(path, requests, content.units, name=data_name(path))
-    note = f"{header_note} {content.note}".strip()
-    if sort:
-        note = f"{note} {sort_warning(content.requests)}".strip()
-    if format in TABULAR_FORMATS:
-        validate_sector_alignment(path, requests, content.units)
-        note = f"{note} {clock_warning(trace)}".strip()
+    first = files[0]
+    requests, units = (first.requests, first.units) if len(files) == 1 else (_joined(files), Units())
+    trace = build_trace(first.path, requests, units, name=data_name(first.path))
+
+    notes = list(dict.fromkeys(file.note for file in files))
+    if first.format in TABULAR_FORMATS:
+        validate_sector_alignment(first.path, requests, units)
+        notes.append(clock_warning(trace))
     if requests.is_write is None:
-        note = f"{note} The file does not distinguish reads from writes, so all requests count as reads.".strip()
+        notes.append("The file does not distinguish reads from writes, so all requests count as reads.")
 
     return ReadResult(
         trace=trace,
-        format=format,
-        n_skipped=errors.n_skipped,
-        first_error=str(errors.first_error or ""),
-        n_non_requests=content.n_non_requests,
-        note=note,
+        format=first.format,
+        n_skipped=sum(file.errors.n_skipped for file in files),
+        first_error=next((str(file.errors.first_error) for file in files if file.errors.first_error), ""),
+        n_non_requests=sum(file.n_non_requests for file in files),
+        note=" ".join(filter(None, notes)),
     )
+
+
+def read_file(path: str, options: ReadOptions, max_requests: int | None) -> TraceFile:
+    """Read and validate the requests of one file. Raises as `read_requests` does."""
+    if max_requests is not None and max_requests < 1:
+        raise UserError(f"Expected max_requests >= 1, got {max_requests}.")
+    if options.columns is not None and options.format is not None:
+        raise UserError(f"--columns: cannot be combined with --format, got {options.format!r}.")
+
+    path = files_of_recording(path)[0]
+    validate_single_trace(path)
+    format, reader, header_note = _choose_reader(path, options.format, options.columns)
+
+    errors = ErrorLog(options.skip_bad)
+    content = reader(path, max_requests, errors)
+    requests = validate_requests(path, content.requests, content.units, errors, options.sort)
+    if len(requests.position) == 0:
+        raise errors.first_error or InputError(path, "requests", 0, "at least one read or write")
+
+    notes = (header_note, content.note, sort_warning(content.requests) if options.sort else "")
+    note = " ".join(filter(None, notes))
+    return TraceFile(path, requests, content.units, format, errors, content.n_non_requests, note)
+
+
+def _joined(files: Sequence[TraceFile]) -> RawRequests:
+    """Return the requests of files that have clocks, in bytes and in nanoseconds since the first."""
+    parts = []
+    for file in files:
+        requests, units = file.requests, file.units
+        assert requests.time is not None
+
+        time = (requests.time - requests.time[0]) * units.time_ns + (file.start_ns - files[0].start_ns)
+        offset = requests.offset * units.offset_bytes
+        parts.append(requests._replace(time=time, offset=offset, size=requests.size * units.size_bytes))
+    return RawRequests.concatenate(parts)
 
 
 def _choose_reader(path: str, format: str | None, columns: str | None) -> tuple[str, Reader, str]:

@@ -136,12 +136,9 @@ def build_trace(path: str, requests: RawRequests, units: Units, name: str) -> Tr
     """Build a trace from validated requests.
 
     Raises:
-        InputError: there are no requests, or their pages are too many or too far apart.
+        InputError: the pages of the requests are too many or too far apart.
     """
     n_requests = len(requests.position)
-    if n_requests == 0:
-        raise InputError(path, "requests", 0, "at least one read or write")
-
     time = None if requests.time is None else (requests.time - requests.time[0]) * units.time_ns
     offset = requests.offset * units.offset_bytes
     size = requests.size * units.size_bytes

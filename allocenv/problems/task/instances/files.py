@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from allocenv.problems.task.instance import MAX_NUMBER, NO_OWNER, NO_RULES, TaskInstance, build_instance
@@ -37,6 +38,12 @@ def read_instance(path: str, overrides: Rules = NO_RULES) -> TaskInstance:
         InputError: the file is invalid, or it needs the problem `missions`.
     """
     from allocenv.problems.missions.readers.mission import read_mission_file
+    from allocenv.problems.missions.readers.tables import is_table
+
+    if is_table(Path(path)) and Path(path).exists():
+        expected = "`task` reads a JSON file for each day, with its `entities` and `tasks`, and this is a table"
+        remedy = "Convert it to the form that `allocenv data generate task --out day.json` writes"
+        raise InputError.saying(path, f"{expected}. {remedy}")
 
     file = read_mission_file(path)
     _validate_supported(file)

@@ -17,9 +17,11 @@ from allocenv.problems.vm.instances.overfull import OverfullSource
 from allocenv.problems.vm.instances.scheduled import ScheduledSource
 from allocenv.problems.vm.model import Dimensions, dimensions_of
 from allocenv.utils.errors import InputError, UserError
-from allocenv.utils.files.io import FileVersion, visible_entries
+from allocenv.utils.files.folders import list_data, validate_distinct
+from allocenv.utils.files.io import FileVersion, missing_file
 from allocenv.utils.files.names import distinct_names
 from allocenv.utils.files.paths import data_file
+from allocenv.utils.hashing import fingerprint
 
 REAL_SNAPSHOTS = ("medium", "large")
 GOOGLE_PARTS = {"google": "test", "google_validation": "validation", "google_training": "training"}  # their folders
@@ -138,8 +140,7 @@ def find_source(names: Sequence[str], n_pms: int, places_vms: bool = False) -> S
     if Path(name).exists():
         return _read_source([Path(name)])
 
-    known = ", ".join(SOURCE_NAMES)
-    raise UserError(f"{name}: there is no such file, nor a built-in source ({known}).")
+    raise missing_file(name, f", nor a built-in source ({', '.join(SOURCE_NAMES)})")
 
 
 def real_snapshot(name: str) -> Cluster:
@@ -161,19 +162,26 @@ def google_cluster(part: str, index: int) -> Cluster:
     return _read_cached(_google_folders(part)[index])
 
 
-def snapshot_paths(path: Path) -> list[Path]:
-    """Return the snapshots in a folder of them, or else the path itself."""
-    return visible_entries(path) if _holds_snapshots(path) else [path]
+def is_snapshot(folder: Path) -> bool:
+    """Return whether a folder is one snapshot, in a format that has several files."""
+    from allocenv.problems.vm.readers.detection import detect_format
+
+    try:
+        detect_format(folder)
+    except InputError:
+        return False
+    return True
 
 
 def _google_folders(part: str) -> list[Path]:
-    return visible_entries(data_file(f"vm/google2011/{GOOGLE_PARTS[part]}"))
+    folder = data_file(f"vm/google2011/{GOOGLE_PARTS[part]}")
+    return [Path(name) for name in list_data([str(folder)], is_instance=is_snapshot)]
 
 
 def _find_pending_source(name: str, n_pms: int) -> Source:
     if name == "calibrated":
         return OverfullSource(n_pms)
-    if not Path(name).exists():
+    if name in SOURCE_NAMES:
         raise UserError(f"Expected the source calibrated or a file for the objective 'pending', got {name!r}.")
 
     # Pending VMs become resources of their cluster, so the snapshots of a folder would not fit together.
@@ -189,8 +197,9 @@ def _read_source(paths: Sequence[Path]) -> FixedSource:
     if len(paths) == 1 and not _holds_snapshots(paths[0]):
         return FixedSource((_read_cached(paths[0]),))
 
-    entries = [entry for path in paths for entry in snapshot_paths(path)]
+    entries = [Path(name) for name in list_data(map(str, paths), is_instance=is_snapshot)]
     clusters = tuple(_read_cached(entry) for entry in entries)
+    validate_distinct(entries, map(fingerprint, clusters))
 
     first_resources = _describe_resources(clusters[0])
     for entry, cluster in zip(entries, clusters, strict=True):
@@ -207,17 +216,7 @@ def _describe_resources(cluster: Cluster) -> str:
 
 
 def _holds_snapshots(path: Path) -> bool:
-    """Return whether the path is a folder of snapshots. In some formats, a folder is itself one snapshot."""
-    from allocenv.problems.vm.readers.detection import detect_format
-
-    if not path.is_dir() or not visible_entries(path):
-        return False
-
-    try:
-        detect_format(path)
-    except InputError:
-        return True
-    return False
+    return path.is_dir() and not is_snapshot(path)
 
 
 def _churn_for_training(base: Cluster, rng: np.random.Generator) -> Cluster:

@@ -18,14 +18,14 @@ from allocenv.problems.voting.instances.samples import (
     stack_padded,
 )
 from allocenv.problems.voting.readers.records import FIELDS, SampleRecord, parse_record, read_fields, renamed
-from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.folders import list_data, validate_distinct
 from allocenv.utils.files.graders import GraderCheck
-from allocenv.utils.files.io import FileVersion, read_text
+from allocenv.utils.files.io import FileVersion, missing_file, read_text
 from allocenv.utils.files.names import data_name
 from allocenv.utils.files.paths import data_file, has_data
 from allocenv.utils.files.tables import parse_columns
-from allocenv.utils.hashing import checksum
+from allocenv.utils.hashing import checksum, fingerprint
 
 #: The columns of `boinf`. It numbers the answers, and -1 means that a sample has none.
 BOINF_COLUMNS = ("dataset", "model", "question", "answer", "correct", "tokens", "cut")
@@ -33,6 +33,17 @@ BOINF_COLUMNS = ("dataset", "model", "question", "answer", "correct", "tokens", 
 MATH_COLUMNS = {"question": "problem_id", "answer": "answer_cluster", "tokens": "response_words", "score": "rm_score"}
 
 KEY_DIGITS = 15  # hexadecimal digits that fit into a signed 64-bit integer
+
+
+def load_source(names: Sequence[str], columns: str | None = None) -> tuple[Recording, ...]:
+    """Return the recordings of published data sets, files and folders. Raises InputError if one repeats another."""
+    files = list_data(names, PUBLISHED_FILES)
+    entries = [(file, recording) for file in files for recording in load_recordings(file, columns)]
+
+    # A data set may be named after its file. If the lines name it, it is part of the keys of their questions.
+    contents = (fingerprint(recording._replace(dataset="")) for _, recording in entries)
+    validate_distinct((file for file, _ in entries), contents)
+    return tuple(recording for _, recording in entries)
 
 
 def load_recordings(source: str | os.PathLike[str], columns: str | None = None) -> tuple[Recording, ...]:
@@ -44,9 +55,8 @@ def load_recordings(source: str | os.PathLike[str], columns: str | None = None) 
     """
     name = os.fspath(source)
     path = data_file(PUBLISHED_FILES[name]) if name in PUBLISHED_FILES else Path(name)
-    if not path.is_file():
-        names = (SYNTHETIC, *PUBLISHED_FILES)
-        raise InputError(name, "source", name, f"{', '.join(names)} or a file of samples{did_you_mean(name, names)}")
+    if not path.exists():
+        raise missing_file(name, f", nor a built-in source ({', '.join((SYNTHETIC, *PUBLISHED_FILES))})")
 
     return _read_recordings(FileVersion.of(path.absolute()), columns, is_published=name in PUBLISHED_FILES)
 

@@ -84,7 +84,7 @@ def plan_storage(
     if out is not None:
         PLAN_FILES.validate_folder(Path(out))
 
-    reading = TraceOptions(os.fspath(input), format, limit, skip_bad, sort, columns).read()
+    reading = TraceOptions(format, limit, skip_bad, sort, columns).read(os.fspath(input))
     trace = reading.trace
     if len(trace) < 2:
         raise UserError("Expected a trace of at least 2 requests: one half to tune on, and one to evaluate on.")

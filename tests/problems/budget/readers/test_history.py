@@ -120,8 +120,8 @@ def test_counts_rates_and_single_rollouts_give_the_same_history(tmp_path, text):
             "prompt_id,correct\na,3\n",
             "expected true or false for one rollout, or a rollouts column",
         ),
-        ("prompt_id,accuracy,n\na,0.5,8\n", "do you mean --columns pass_rate=accuracy,rollouts=n"),
-        ("prompt_id,pass_rate\na,0.5\n", "columns: found 'prompt_id, pass_rate', expected prompt_id plus"),
+        ("prompt_id,accuracy,n\na,0.5,8\n", "its columns are prompt_id, accuracy, n .* pass_rate=NAME"),
+        ("prompt_id,pass_rate\na,0.5\n", "its columns are prompt_id, pass_rate .*,rollouts=NAME"),
     ],
 )
 def test_a_share_is_never_taken_for_a_count_nor_a_count_for_a_share(tmp_path, text, message):
@@ -134,8 +134,8 @@ def test_a_share_is_never_taken_for_a_count_nor_a_count_for_a_share(tmp_path, te
     [
         ("", "no visits"),
         ("prompt_id,correct,rollouts\n", "no visits"),
-        ("correct,rollouts\n1,2\n", "found 'correct, rollouts', expected prompt_id plus"),
-        ("prompt_id,correct,rollouts,reward\na,1,2,3\n", "columns: found 'prompt_id, correct, rollouts, reward'"),
+        ("correct,rollouts\n1,2\n", "its columns are correct, rollouts (line 2)"),
+        ("prompt_id,correct,rollouts,reward\na,1,2,3\n", "its columns are prompt_id, correct, rollouts, reward"),
         ("prompt_id,step,reward\na,first,1\n", "line 2, field step: found 'first', expected a number"),
         ("prompt_id,step,reward\na,1,1\na,,1\n", "line 3, field step: found None, expected a step on every line"),
         ("prompt_id,reward\na,much\n", "field reward: found 'much'"),
@@ -153,7 +153,7 @@ def test_a_share_is_never_taken_for_a_count_nor_a_count_for_a_share(tmp_path, te
         ("prompt_id,correct,rollouts\na,1\n", "line 2: found '2 cells', expected 3, as in the header"),
         ('prompt_id,correct,rollouts\n"a,1,8\n', "a line of CSV"),
         ("prompt_id,correct,rollouts,tokens\na,1,8,-3\n", "field tokens: found '-3'"),
-        ('{"prompt_id": "a", "rollouts": 1}', "line 1, columns"),
+        ('{"prompt_id": "a", "rollouts": 1}', "its columns are prompt_id, rollouts (line 1)"),
         ('{"prompt_id": "a", "correct": NaN, "rollouts": 8}', "field correct: found nan"),
         ('{"prompt_id": "a", "correct": true, "rollouts": 8}', "found True"),
         ('{"prompt_id": "a", "correct": 1, "rollouts": 8}\n[1]', "line 2: found"),

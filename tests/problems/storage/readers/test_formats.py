@@ -183,7 +183,7 @@ def test_a_remapped_request_is_kept_if_only_the_disk_was_traced(write_file):
 def test_the_report_explains_that_later_events_of_a_request_are_skipped(write_file):
     path = write_file(blkparse_line("Q", "R", 1) + blkparse_line("D", "R", 2) + blkparse_line("C", "R", 3))
 
-    notes = reading_notes(TraceOptions(str(path)).read())
+    notes = reading_notes(TraceOptions().read(str(path)))
 
     assert "Skipped 2 other lines or records: later steps of the same requests" in notes[-1]
 
