@@ -386,7 +386,7 @@ def benchmark(
         seeds: the number of training runs on each task.
         seed: the first seed.
         overrides: changes to the configs, such as `{"train.learning_rate": 1e-3}`.
-        real: whether to test the agents on real data too, which `allocenv data get` downloads.
+        real: whether to test the agents on public data too, which `allocenv data get` downloads.
         validation: whether to score on validation instances instead of the test sets, in `OUT/validation`. Tune on
             these scores.
         quick: whether to run a smoke test instead: one seed and a fiftieth of each budget, in `OUT/quick`.
@@ -400,8 +400,8 @@ def benchmark(
         address: the Ray cluster's address; by default one is started on this machine.
 
     Raises:
-        UserError: an argument is invalid, real data is missing, or `out` holds results of the same name from other code
-            or settings.
+        UserError: an argument is invalid, public data is missing, or `out` holds results of the same name from other
+            code or settings.
 
     Source: Agarwal et al., "Deep reinforcement learning at the edge of the statistical precipice", NeurIPS 2021.
     """

@@ -34,7 +34,7 @@ def benchmark_command(
     seeds: Annotated[int, typer.Option(min=1, max=1000, help="Training runs on each task.")] = 3,
     seed: options.Seed = 0,
     overrides: options.Overrides = None,
-    real: Annotated[bool, typer.Option("--real", help="Also test on real data, from `allocenv data get`.")] = False,
+    real: Annotated[bool, typer.Option("--real", help="Also test on public data, from `allocenv data get`.")] = False,
     validation: Annotated[
         bool, typer.Option("--validation", help="Score on validation instances, for tuning, in OUT/validation.")
     ] = False,
@@ -106,10 +106,6 @@ def benchmark_command(
     print_results(results, console)
     folder = results_folder(out, quick, validation, budget)
     typer.echo(f"Saved scores.png, table.md, results.json and scores.npz (for rliable) in {folder}.")
-    if tasks != "all":
-        typer.echo(
-            "They cover only the selected tasks. To report on all saved runs, omit both the algorithm and --tasks."
-        )
     if failures:
         raise typer.Exit(1)
 

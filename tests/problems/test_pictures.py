@@ -1,5 +1,7 @@
 """The picture of an episode names the latest decision, and highlights it where it happened."""
 
+import json
+
 import numpy as np
 import pytest
 from matplotlib.colors import to_hex, to_rgb
@@ -165,3 +167,18 @@ def test_unusual_episodes_are_drawn_at_the_usual_size(name, params):
     play(batch, 2)
 
     assert first_frame.shape == to_pixels(draw(batch)).shape == (528, 880, 3)
+
+
+@pytest.mark.parametrize("problem", ["task", "missions"])
+def test_tasks_have_the_names_of_the_users_file(problem, tmp_path):
+    for day, name in enumerate(["school", "bakery"]):
+        tasks = [{"id": name, "x": 3 + day, "y": 4, "work": 5, "value": 100}]
+        (tmp_path / f"{day}.json").write_text(json.dumps({"entities": [{"id": "a"}], "tasks": tasks}))
+    batch = start(problem, source=str(tmp_path))
+    batch.load([dict(batch.problem.instance_set("test")).popitem()[1]])
+
+    batch.step(np.zeros((1, 2), np.int32))
+    figure = draw(batch)
+
+    labels = [label.get_text() for label in figure.axes[-1].get_yticklabels()]
+    assert "bakery (0)" in " ".join([decision_of(figure), *labels])

@@ -31,6 +31,7 @@ OUTLINE: dict[str, Any] = {"facecolor": "none", "edgecolor": DECIDED, "linewidth
 
 EPISODE_INCHES = (8.0, 4.8)
 MIN_LABEL_DISTANCE = 0.06  # as a share of a map's width
+MAX_NAME_LENGTH = 14  # characters
 
 
 def panels(title: str, n: int = 1) -> "tuple[Figure, list[Axes]]":
@@ -176,6 +177,17 @@ def draw_arrow(
     if is_latest:
         arrow.set_path_effects([withStroke(linewidth=2.8, foreground="white")])
     axes.add_artist(arrow)
+
+
+def numbered_name(noun: str, number: int, names: Sequence[str]) -> str:
+    """Return `task 3`, or `bakery (3)` if a user's file has names. A map has room only for the number."""
+    if not names:
+        return f"{noun} {number}"
+
+    name = names[number]
+    if len(name) > MAX_NAME_LENGTH:  # names often differ only at their end
+        name = f"{name[: MAX_NAME_LENGTH // 2]}\N{HORIZONTAL ELLIPSIS}{name[1 - MAX_NAME_LENGTH // 2 :]}"
+    return f"{name} ({number})"
 
 
 def draw_numbered_places(axes: "Axes", xy: Array, numbers: Sequence[int], colours: Sequence[str]) -> None:

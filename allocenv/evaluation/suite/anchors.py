@@ -180,5 +180,5 @@ def validate_anchors_hold(task: Task, track: str, parts: Sequence[Variation]) ->
     if not has_all_instances or not np.allclose(actual, expected.ravel(), rtol=PROBE_TOLERANCE):
         raise UserError(
             f"The {track} test instances of {task.name} are not those of the benchmark, so a score would mean nothing. "
-            "Install the versions in constraints.txt, and for real data run `allocenv data get` again."
+            "Install the versions in constraints.txt, and for public data run `allocenv data get` again."
         )

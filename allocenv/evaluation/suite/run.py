@@ -176,11 +176,11 @@ def _describe(run: RunName) -> str:
 def _outcome(record: Record) -> str:
     parts = [f"score {record.scores[SYNTHETIC]:.2f}"] if SYNTHETIC in record.scores else []
     if REAL in record.scores:
-        parts.append(f"on real data {record.scores[REAL]:.2f}")
+        parts.append(f"on public data {record.scores[REAL]:.2f}")
     if record.cpu_seconds is not None:
         parts.append(f"trained in {record.cpu_seconds:.0f} CPU s")
 
     parts += [
-        f"FAILED{' on real data' if stage == REAL else ''}: {message}" for stage, message in record.errors.items()
+        f"FAILED{' on public data' if stage == REAL else ''}: {message}" for stage, message in record.errors.items()
     ]
     return ", ".join(parts)

@@ -77,7 +77,7 @@ class Task:
         decisions: the training budget. A decision is one slot with its placement, whether chosen in one step or in two.
         naive: the method that scores 0.
         rule: the method that scores 1.
-        test_sets: the test set of each track. Not every task has real data.
+        test_sets: the test set of each track. Not every task has public data.
         usual: what is usually done in practice, where that is not `naive`.
         handwritten: our best handwritten rule, where `rule` is a trained linear policy.
         search: the best method that we know among those that do not see the future, if one is above the rule.

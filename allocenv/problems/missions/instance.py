@@ -27,11 +27,13 @@ class MissionInstance:
         routing: its entities, tasks, constraints and objective, in the planner's model.
         name: its label in tables.
         published: the objectives that other authors report for it, by method.
+        task_names: the ids in a user's file, for pictures.
     """
 
     routing: Routing
     name: str = field(default="mission", compare=False)
     published: Mapping[str, float] = field(default_factory=dict, compare=False)
+    task_names: tuple[str, ...] = field(default=(), compare=False)
 
     @property
     def shape(self) -> Shape:

@@ -310,7 +310,16 @@ class Missions(Problem[State, MissionInstance]):
         return f"{action}: no such team is offered"
 
     def render_figure(self, state: State, row: int) -> "Figure":
-        return render_figure(state, row, self.schedule(state, row))
+        return render_figure(state, row, self.schedule(state, row), self._task_names(state, row))
+
+    def _task_names(self, state: State, row: int) -> tuple[str, ...]:
+        """Return the user's names for a row's tasks, if any. A state has only numbers, so its mission is looked up."""
+        tasks = slice(state.mission.n_tasks[row])
+        for mission in self.missions:
+            has_same_places = np.array_equal(mission.routing.task_xy, state.mission.place_xy[row, tasks])
+            if has_same_places and np.array_equal(mission.routing.duration, state.mission.duration[row, tasks]):
+                return mission.task_names
+        return ()
 
 
 def _size_range(name: str, size: int | tuple[int, ...] | None) -> Range | None:

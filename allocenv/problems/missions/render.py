@@ -1,5 +1,6 @@
 """A picture of a schedule: the routes on a map, and one timeline for each entity."""
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -17,6 +18,7 @@ from allocenv.core.reporting.charts import (
     draw_boxes,
     draw_numbered_places,
     episode_figure,
+    numbered_name,
 )
 from allocenv.problems.missions.routing.model import NO_TASK, Schedule
 from allocenv.problems.missions.state import State
@@ -32,14 +34,14 @@ MAX_NUMBERED_ENTITIES = 25
 MIN_NUMBERED_DURATION = 0.045  # as a share of the makespan
 
 
-def render_figure(state: State, row: int, schedule: Schedule) -> "Figure":
+def render_figure(state: State, row: int, schedule: Schedule, task_names: Sequence[str] = ()) -> "Figure":
     """Draw the row's schedule. A mission that has travel times but no positions gets no map."""
     n_tasks, n_entities = schedule.team.shape
     n_served = state.schedule.n_served[row]
     last_task = int(state.schedule.actions[row, n_served - 1, 0]) if n_served else NO_TASK
 
     result = f"{n_served:,} of {n_tasks:,} tasks have a team, and the day ends at time {schedule.makespan:.4g}"
-    figure = episode_figure(result, _decision(schedule, last_task))
+    figure = episode_figure(result, _decision(schedule, last_task, task_names))
 
     colours = [GAINED if is_served else NEUTRAL for is_served in np.isfinite(schedule.start)]
     if n_served:
@@ -55,12 +57,13 @@ def render_figure(state: State, row: int, schedule: Schedule) -> "Figure":
     return figure
 
 
-def _decision(schedule: Schedule, task: int) -> str:
+def _decision(schedule: Schedule, task: int, task_names: Sequence[str]) -> str:
     if task == NO_TASK:
         return "No task has a team yet."
 
     team = f"a team of {schedule.team[task].sum()}"
-    return f"Latest decision: send {team} to task {task}, where it starts at time {schedule.start[task]:.4g}."
+    name = numbered_name("task", task, task_names)
+    return f"Latest decision: send {team} to {name}, where it starts at time {schedule.start[task]:.4g}."
 
 
 def _draw_map(figure: "Figure", state: State, row: int, schedule: Schedule, colours: list[str]) -> "list[Artist]":

@@ -61,6 +61,11 @@ class TaskInstance:
     def n_abilities(self) -> int:
         return int(self.need.shape[1])
 
+    @property
+    def has_own_names(self) -> bool:
+        """Whether the tasks are named otherwise than by their numbers."""
+        return any(name != f"task {task}" for task, name in enumerate(self.task_names))
+
     def task_name(self, task: int) -> str:
         return self.task_names[task] if self.task_names else f"task {task}"
 

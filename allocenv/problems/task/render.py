@@ -1,6 +1,7 @@
 """Text and figure rendering of a running instance: a map of entities and tasks, and the bins with their teams."""
 
 from collections import Counter
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -19,11 +20,13 @@ from allocenv.core.reporting.charts import (
     draw_boxes,
     draw_numbered_places,
     episode_figure,
+    numbered_name,
 )
 from allocenv.core.resource_state import UNPLACED
 from allocenv.problems.task.model import service_cost, travel_time
 from allocenv.problems.task.params import Params
 from allocenv.problems.task.state import CLOSED, EMPTY, NO_TASK, OPEN, State, count_impossible_tasks
+from allocenv.utils.display.escaping import chart_text
 
 if TYPE_CHECKING:
     from matplotlib.artist import Artist
@@ -34,6 +37,7 @@ PHASE_NAMES = {OPEN: "open", CLOSED: "closed"}
 PHASE_COLOURS = {OPEN: NEUTRAL, CLOSED: GAINED}
 MAX_NAMED_TEAMS = 2
 N_BARS = 10
+NAME_WIDTH = 0.11  # the extra room for a user's names, as a share of the figure
 DOT_SPACING = 0.012  # as a share of the map's width
 GOLDEN_ANGLE = 2.39996
 
@@ -59,7 +63,7 @@ def render_text(params: Params, state: State, row: int) -> str:
     return "\n".join(lines)
 
 
-def render_figure(params: Params, state: State, row: int) -> "Figure":
+def render_figure(params: Params, state: State, row: int, task_names: Sequence[str] = ()) -> "Figure":
     """Draw a map of the teams on their way, and beside it what each task is worth and what its team costs."""
     latest = _latest_teams(params, state, row)
     colour_of = {task_bin: PHASE_COLOURS[phase] for task_bin, phase in enumerate(state.phase[row]) if phase != EMPTY}
@@ -69,15 +73,17 @@ def render_figure(params: Params, state: State, row: int) -> "Figure":
         f"Time {state.now[row]:.0f} of {params.horizon:g}: {state.n_done[row]} of {state.n_tasks[row]} tasks done"
     )
     figure = episode_figure(
-        f"{progress}, {state.net_value[row]:,.1f} earned after costs", _decision(state, row, latest)
+        f"{progress}, {state.net_value[row]:,.1f} earned after costs", _decision(state, row, latest, task_names)
     )
 
     places = np.concatenate([state.xy[row, : state.n_entities[row]], state.task_xy[row, : state.n_tasks[row]]])
     has_map = np.ptp(places, axis=0).any()
     marks = _draw_map(add_map(figure, places), state, row, colour_of) if has_map else []
-    left = 0.55 if has_map else 0.11
+    left = (0.55 if has_map else 0.11) + (NAME_WIDTH if task_names else 0.0)
     axes = add_panel(figure, (left, 0.225, 0.97 - left, 0.61), "a task's value, and under it the cost of its team")
-    _draw_teams(axes, state, row, colour_of)
+    if task_names:  # the panel is then narrower than its label
+        axes.xaxis.label.set(x=1.0, horizontalalignment="right")
+    _draw_teams(axes, state, row, colour_of, task_names)
 
     add_key(
         figure,
@@ -119,15 +125,15 @@ def _latest_teams(params: Params, state: State, row: int) -> LongArray:
     return latest
 
 
-def _decision(state: State, row: int, task_bins: LongArray) -> str:
+def _decision(state: State, row: int, task_bins: LongArray, task_names: Sequence[str]) -> str:
     if len(task_bins) == 0:
         return "No team is under way."
     if len(task_bins) > MAX_NAMED_TEAMS:
         return f"Latest decisions: send {len(task_bins)} teams at once."
 
+    names = [numbered_name("task", task, task_names) for task in state.bin_task[row, task_bins]]
     teams = [
-        f"a team of {state.alloc.n_held[row, task_bin]} to task {state.bin_task[row, task_bin]}"
-        for task_bin in task_bins
+        f"a team of {size} to {name}" for size, name in zip(state.alloc.n_held[row, task_bins], names, strict=True)
     ]
     return f"Latest decision: send {', and '.join(teams)}."
 
@@ -180,7 +186,7 @@ def _spread_out(xy: Array, spacing: float) -> Array:
     return spread
 
 
-def _draw_teams(axes: "Axes", state: State, row: int, colour_of: dict[int, str]) -> None:
+def _draw_teams(axes: "Axes", state: State, row: int, colour_of: dict[int, str], task_names: Sequence[str]) -> None:
     """Draw each task's value as a bar, and under it its team's cost: first those in bins, then the last ones done."""
     bars = []
     for task_bin in sorted(colour_of, key=lambda task_bin: (DECIDED, GAINED, NEUTRAL).index(colour_of[task_bin]))[
@@ -201,4 +207,4 @@ def _draw_teams(axes: "Axes", state: State, row: int, colour_of: dict[int, str])
     largest_value = state.task_value[row, : state.n_tasks[row]].max()
     widest = max(largest_value, state.team_cost[row].max(), state.paid_cost[row].max())
     axes.set(xlim=(0, widest or 1.0), ylim=(N_BARS - 0.5, -0.5))
-    axes.set_yticks(range(len(bars)), [f"task {task}" for task, *_ in bars])
+    axes.set_yticks(range(len(bars)), [chart_text(numbered_name("task", task, task_names)) for task, *_ in bars])

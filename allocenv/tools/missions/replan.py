@@ -10,7 +10,7 @@ from allocenv.problems.missions.readers.values import MAX_NUMBER
 from allocenv.problems.missions.routing.model import Schedule
 from allocenv.tools.missions.alternative import describe_gain
 from allocenv.tools.missions.current import Activity, ReplanRequest, read_current_plan
-from allocenv.tools.missions.document import Journey, Plan
+from allocenv.tools.missions.document import Journey, Plan, mission_time
 from allocenv.tools.missions.minimal_change import NEGLIGIBLE_SHIFT, Commitment, solve_with_few_changes
 from allocenv.tools.missions.planner import search_from_rules
 from allocenv.tools.missions.progress import DayProgress
@@ -28,7 +28,8 @@ def replan(
 ) -> tuple[Plan, tuple[str, ...]]:
     """Return a plan for the whole day, found within about `seconds`, and notes for the user.
 
-    The first note sums up the changes. A second one follows if more changes would give a far better plan.
+    The first note sums up the changes. A second one follows if the day is already over, or if more changes would give
+    a far better plan.
 
     Raises:
         InputError: the current plan cannot be read, or the mission is missing an entity or task that has started.
@@ -67,6 +68,9 @@ def replan(
     changes = _describe_changes(planned_tasks, plan)
     if still_absent:
         changes += f"; still absent (see `absent` in {request.plan_path}): {', '.join(map(short_name, still_absent))}"
+    if plan.services and plan.makespan <= request.time:
+        end, now = (mission_time(mission, time) for time in (plan.makespan, request.time))
+        return plan, (changes, f"Caution: the plan is finished at {end}, so nothing is left to plan at {now} (--now).")
 
     try:
         alternative = whole_day(free_schedule)

@@ -246,13 +246,18 @@ def test_killed_and_resumed_in_two_processes_it_gives_the_scores_of_one(succeeds
     np.testing.assert_equal(dict(np.load("killed/quick/scores.npz")), dict(np.load("whole/quick/scores.npz")))
 
 
+@pytest.mark.parametrize("option", ["--list", "--help"])
+def test_public_data_is_not_called_real(option, succeeds):
+    assert "real" not in succeeds("benchmark", option).replace("--real", "").split()
+
+
 @pytest.mark.long
 def test_the_leaderboard_is_shown_without_any_training(cli):
     status, out, _ = cli("benchmark", "--leaderboard", "--real")
 
     assert status == 0
     assert "synthetic test data" in out
-    assert "real or published test data" in out
+    assert "public test data" in out
     assert max(map(len, out.partition("On each task")[0].splitlines())) <= 100
 
 

@@ -325,6 +325,17 @@ def replan(mission, folder, now, absent=()):
     return {task["task"]: task["starts"] for task in plan["tasks"]}, result.notes
 
 
+@pytest.mark.parametrize(("now", "is_over"), [(59, False), (720, True)])
+def test_replanning_after_the_end_of_the_day_gets_a_caution(now, is_over, tmp_path):
+    mission = one_person([{"id": "far", "x": 30, "work": 30}])
+    plan, _ = checked_plan(mission, tmp_path)
+    (tmp_path / "plan.json").write_text(json.dumps(plan))
+
+    _, notes = replan(mission, tmp_path, now)
+
+    assert any("finished at 60.00, so nothing is left to plan" in note for note in notes) == is_over
+
+
 def test_an_entity_that_has_gone_home_starts_from_there(tmp_path):
     tasks = [{"id": "far", "x": 30, "work": 30}]
     plan, _ = checked_plan(one_person(tasks, return_home=True), tmp_path)

@@ -73,7 +73,7 @@ def markdown_objectives(results: BenchmarkScores) -> str:
 def title(results: BenchmarkScores, track: str) -> str:
     """Return the line above a track's table or plot."""
     kind = "smoke test" if results.is_quick else "benchmark"
-    data = "real or published" if track == REAL else track
+    data = "public" if track == REAL else track
     budget = f" with {results.budget} x its budget" if results.budget > 1 else ""
     return f"allocenv {kind} v{VERSION}{budget}, {data} {'validation' if results.is_validation else 'test'} data"
 
@@ -169,7 +169,7 @@ def _legend(results: BenchmarkScores) -> list[str]:
         "and understate the uncertainty with three or fewer. CPU minutes are the training time of one seed.",
     ]
     if REAL in results.tracks:
-        lines.append("No agent trains on the real or published data, but we studied it while designing the generators.")
+        lines.append("No agent trains on the public data, but we studied it while designing the generators.")
     return lines
 
 
@@ -203,9 +203,9 @@ def tasks_grid(tasks: Sequence[Task]) -> Grid:
     """Return what each task is about, its budget and its anchors."""
     rows = []
     for task in tasks:
-        real_data = "yes" if REAL in task.test_sets else "no"
-        rows.append([task.name, f"{task.decisions:,}", task.naive, task.rule, real_data])
-    return Grid(["task", "decisions", "score 0", "score 1", "real data"], rows)
+        has_public_data = "yes" if REAL in task.test_sets else "no"
+        rows.append([task.name, f"{task.decisions:,}", task.naive, task.rule, has_public_data])
+    return Grid(["task", "decisions", "score 0", "score 1", "public data"], rows)
 
 
 def in_order(results: BenchmarkScores) -> list[str]:

@@ -48,7 +48,9 @@ def read_missions(
     for paths, label in zip(all_paths, labels, strict=True):
         file = read_mission_file(paths.main, paths.tasks, carry)
         file.settings.update(settings)
-        missions.append(MissionInstance(to_routing_mission(file).problem, label))
+
+        mission = to_routing_mission(file)
+        missions.append(MissionInstance(mission.problem, label, task_names=tuple(task["id"] for task in mission.tasks)))
 
     validate_distinct(main_files, map(fingerprint, missions))
     return tuple(missions)

@@ -109,7 +109,7 @@ def test_the_real_track_has_a_ranking_of_its_own():
     assert list(results.scores(REAL)) == ["agent"]
     assert results.mean_score("agent").mean == pytest.approx(1)
     assert results.mean_score("agent", REAL) == pytest.approx((0.42, 0.42, 0.42), abs=1e-4)
-    assert "IQM " in str(results).split("real or published")[1]
+    assert "IQM " in str(results).split("public test data")[1]
 
 
 def test_parts_of_one_recording_count_as_one_instance():
