@@ -2,7 +2,7 @@
 
 - The learners: `two_stage/`, `sb3/`, `cma_es/`, `preassign/` and `online.py`. Each implements `base.py`, and is listed
   in `registry.py`. `nn/` has their layers and optimisers.
-- Training them: `config/`, `engines/`, `training/`, `shards/` and `tuning/`.
+- Training them: `config/`, `data/`, `engines/`, `training/`, `shards/` and `tuning/`.
 - Using them: `files/`, `pretrained/`, `loading/`, `acting/` and `solvers/`.
 """
 

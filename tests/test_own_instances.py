@@ -9,8 +9,8 @@ import pytest
 
 import allocenv
 from allocenv import UserError
-from allocenv.agents.acting.training_data import DataHistory, RunData
 from allocenv.agents.config import RunConfig
+from allocenv.agents.data.training_data import DataHistory, RunData
 from allocenv.checker.leakage import TRAINED_ON_THESE
 from allocenv.core.instances.stored_sets import write_set
 from allocenv.core.instances.supply import InstanceFunction

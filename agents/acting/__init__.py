@@ -1,1 +1,1 @@
-"""A trained agent at work: its interface (`agent.py`), its masks, and what it knows about its training."""
+"""A trained agent at work: its interface (`agent.py`), its masks and its stop rule."""

@@ -12,7 +12,7 @@ from numpy.typing import ArrayLike
 
 from allocenv.agents.acting.masks import narrowed_mask, obeys_mask
 from allocenv.agents.acting.shapes import INDEX_KEYS, validate_indices
-from allocenv.agents.acting.training_record import TrainingRecord
+from allocenv.agents.data.training_record import TrainingRecord
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.core import Array, BoolArray, IntArray, Problem, Sizes
 from allocenv.core.batch import Batch

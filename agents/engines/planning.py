@@ -14,11 +14,11 @@ from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.layers import ConfigLayers
 from allocenv.agents.config.several import configs_named
 from allocenv.agents.config.stored_code import validate_init
+from allocenv.agents.data.overlaps import validate_test_data, warn_of_seen_validation
+from allocenv.agents.data.run_names import name_after_input
 from allocenv.agents.engines.compiling import compiling_ahead
 from allocenv.agents.engines.fine_tuning import Adapted, PlannersParams, adapt
-from allocenv.agents.engines.overlaps import validate_test_data, warn_of_seen_validation
 from allocenv.agents.engines.rivals import Rivals, run_labels
-from allocenv.agents.engines.run_names import name_after_input
 from allocenv.agents.engines.trainings import Training
 from allocenv.agents.files.checkpoint import Checkpoints, step_of
 from allocenv.agents.files.runs import CHECKPOINTS_FOLDER

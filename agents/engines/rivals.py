@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
-from allocenv.agents.acting.training_data import RunData
 from allocenv.agents.config import RunConfig
+from allocenv.agents.data.training_data import RunData
 from allocenv.agents.files.runs import place_of
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.nn.random_state import preserve_rng_state

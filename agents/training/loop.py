@@ -13,9 +13,9 @@ from typing import TypeAlias
 
 from stable_baselines3.common.type_aliases import MaybeCallback
 
-from allocenv.agents.acting.feature_ranges import ranges_in_training
 from allocenv.agents.base import AgentBuilder, Trainable
 from allocenv.agents.config import RunConfig
+from allocenv.agents.data.feature_ranges import ranges_in_training
 from allocenv.agents.files.runs import BASELINES_FOLDER
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.nn.threads import torch_threads

@@ -6,9 +6,10 @@ from typing import NamedTuple
 from stable_baselines3.common.callbacks import BaseCallback
 from stable_baselines3.common.logger import Logger
 
-from allocenv.agents.acting.training_data import UNKNOWN_HISTORY, DataHistory, RunData
 from allocenv.agents.base import AgentBuilder, Trainable
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig
+from allocenv.agents.data.stored import exported_data, recorded_data
+from allocenv.agents.data.training_data import UNKNOWN_HISTORY, DataHistory, RunData
 from allocenv.agents.files.checkpoint import read_checkpoint
 from allocenv.agents.files.sources import find_agent_files, source_hint
 from allocenv.agents.files.weights import Weights, match_weights, read_exported
@@ -16,7 +17,7 @@ from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.registry import agent_class, base_agent
 from allocenv.agents.sb3.base import SB3Agent
 from allocenv.agents.sb3.model import SB3Model
-from allocenv.agents.training.run_dir import exported_data, find_checkpoint, recorded_data
+from allocenv.agents.training.run_dir import find_checkpoint
 from allocenv.agents.two_stage.policy import TwoStageActorCritic
 from allocenv.checker.check import check_environment
 from allocenv.checker.features import feature_notes

@@ -9,12 +9,13 @@ from typing import Any
 
 from filelock import FileLock, Timeout
 
-from allocenv.agents.acting.feature_ranges import FeatureRanges
-from allocenv.agents.acting.training_data import DataHistory, RunData
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.code import Code, changed_parts, code_of
 from allocenv.agents.config.overrides import flatten_tables
 from allocenv.agents.config.toml import parse_toml, read_toml
+from allocenv.agents.data.feature_ranges import FeatureRanges
+from allocenv.agents.data.stored import recorded_data
+from allocenv.agents.data.training_data import DataHistory, RunData
 from allocenv.agents.files.checkpoint import ARRAYS_FILE, CheckpointError, Checkpoints
 from allocenv.agents.files.runs import (
     BASELINES_FOLDER,
@@ -286,18 +287,6 @@ def _validate_same_run(folder: Path, config: RunConfig, data: RunData, restart: 
 def recorded_code(folder: Path) -> Code:
     """Return the fingerprint of the code that has trained a run; empty if that is not known."""
     return dict(_read_if_intact(folder / MANIFEST_FILE).get("code", {}))
-
-
-def recorded_data(folder: Path) -> RunData | None:
-    """Return the roles and the history of a run's data; None if its manifest is missing or damaged."""
-    file = folder / MANIFEST_FILE
-    data = _read_if_intact(file).get("data")
-    return None if data is None else convert(data, RunData, str(file), "data")
-
-
-def exported_data(card: Mapping[str, Any], card_file: Path) -> RunData:
-    """Return the same for exported weights, from their model card."""
-    return convert(card.get("data", {}), RunData, str(card_file), "data")
 
 
 def remove_run(folder: Path) -> None:

@@ -4,10 +4,10 @@ import logging
 from pathlib import Path
 from typing import Any
 
-from allocenv.agents.acting.training_data import RunData
 from allocenv.agents.base import Trainable
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.code import code_of
+from allocenv.agents.data.training_data import RunData
 from allocenv.agents.files.checkpoint import (
     CheckpointHeader,
     Checkpoints,

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 import allocenv
-from allocenv.agents.acting.training_data import RunData
 from allocenv.agents.config import RunConfig
+from allocenv.agents.data.training_data import RunData
 from allocenv.agents.files.runs import CONFIG_FILE, CheckpointInfo, place_of
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.run_dir import last_weights

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from allocenv.agents.acting.training_data import DataHistory, RunData
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.commands import resume_command, train_command
+from allocenv.agents.data.training_data import DataHistory, RunData
 from allocenv.agents.engines.rivals import TrainedRun
 from allocenv.agents.engines.trainings import Training
 from allocenv.agents.training.preflight import Checked

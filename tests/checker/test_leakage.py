@@ -7,8 +7,8 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.agents.acting.training_data import count_shared, training_instances
 from allocenv.agents.config import RunConfig
+from allocenv.agents.data.training_data import count_shared, training_instances
 from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.registry import AGENTS

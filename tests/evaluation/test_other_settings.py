@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.agents.acting.feature_ranges import describe_departures, ranges_in_training
+from allocenv.agents.data.feature_ranges import describe_departures, ranges_in_training
 from allocenv.core.solving.rollout import reporting_steps
 from allocenv.evaluation.analysis.summary import best_rule
 from allocenv.evaluation.inputs import setting

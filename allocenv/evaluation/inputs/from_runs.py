@@ -6,9 +6,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from allocenv.agents.acting.training_data import RunData, file_checksums
-from allocenv.agents.acting.training_record import TrainingRecord
 from allocenv.agents.config import RunConfig
+from allocenv.agents.data.training_data import RunData, file_checksums
+from allocenv.agents.data.training_record import TrainingRecord
 from allocenv.agents.files.runs import find_runs
 from allocenv.agents.files.sources import find_agent_files
 from allocenv.core.instances.instance_sets import SAMPLED_SETS, TEST, full_name

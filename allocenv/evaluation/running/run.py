@@ -12,11 +12,11 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.agents.acting.agent import Agent, ObservationPolicy
-from allocenv.agents.acting.feature_ranges import describe_departures, ranges_in_plans
-from allocenv.agents.acting.similarity import NEAR_COPY_SHARE
-from allocenv.agents.acting.training_record import TrainingRecord
 from allocenv.agents.config.code import named_code
 from allocenv.agents.config.overrides import flatten_tables
+from allocenv.agents.data.feature_ranges import describe_departures, ranges_in_plans
+from allocenv.agents.data.similarity import NEAR_COPY_SHARE
+from allocenv.agents.data.training_record import TrainingRecord
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.checker.future import other_future
 from allocenv.checker.leakage import (

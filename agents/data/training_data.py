@@ -8,9 +8,9 @@ from typing import Any
 
 import numpy as np
 
-from allocenv.agents.acting.feature_ranges import FeatureRanges, merge_ranges
-from allocenv.agents.acting.similarity import sketch_of
 from allocenv.agents.config import RunConfig
+from allocenv.agents.data.feature_ranges import FeatureRanges, merge_ranges
+from allocenv.agents.data.similarity import sketch_of
 from allocenv.agents.files.runs import find_runs
 from allocenv.core import Instance, Problem
 from allocenv.core.instances.supply import InstanceList, describe_source, is_users_path, source_entries, source_names

@@ -7,9 +7,9 @@ from typing import Any
 
 import numpy as np
 
-from allocenv.agents.acting.similarity import largest_share
-from allocenv.agents.acting.training_data import RunData, count_seen, count_shared, training_instances
 from allocenv.agents.config import RunConfig
+from allocenv.agents.data.similarity import largest_share
+from allocenv.agents.data.training_data import RunData, count_seen, count_shared, training_instances
 from allocenv.agents.files.model_cards import ModelCard
 from allocenv.core import Instance, Problem
 from allocenv.core.instances.own_data import all_instances

@@ -5,10 +5,10 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from allocenv.agents.acting.training_data import place_of_data
 from allocenv.agents.config import RunConfig
+from allocenv.agents.data.stored import recorded_data
+from allocenv.agents.data.training_data import place_of_data
 from allocenv.agents.files.runs import is_run, without_seed
-from allocenv.agents.training.run_dir import recorded_data
 from allocenv.utils.files.names import data_name
 from allocenv.utils.hashing import checksum
 

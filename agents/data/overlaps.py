@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from allocenv.agents.acting.training_data import RunData, count_seen, count_shared, training_instances
 from allocenv.agents.config import RunConfig, build_problem
+from allocenv.agents.data.training_data import RunData, count_seen, count_shared, training_instances
 from allocenv.core import Instance, Problem
 from allocenv.core.instances.instance_sets import INSTANCES_PER_SET, TEST
 from allocenv.core.instances.own_data import all_instances
