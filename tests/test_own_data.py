@@ -75,7 +75,7 @@ def test_every_problem_is_fine_tuned_and_judged_on_data_that_it_has_not_seen(pro
     assert result.best.config.init is not None
     assert {"pretrained", *results.rules} <= set(results.methods)
     assert not results.warnings
-    assert not results.validated
+    assert not any(results.exposures.values())
     assert re.search(r"Use .*\d%", repr(result))
     assert (results.folder / "results.json").is_file()
     assert allocenv.evaluate(result, against=[]).fingerprints == results.fingerprints
@@ -266,8 +266,8 @@ def test_held_out_files_that_nearly_equal_the_training_files_get_a_caution(probl
     similar = train(problem, settings, input=f"{problem}-nights")
     different = train(problem, settings, input=WRITERS[problem](seeds=range(3)))
 
-    assert re.search(r"Caution: 1 of these 1 instances share up to (8|9)\d% of their", repr(similar))
-    assert "share up to" not in repr(different)
+    assert "Caution: 1 of these instances overlap with a training file" in repr(similar)
+    assert "overlap" not in repr(different)
 
 
 @pytest.mark.slow
@@ -326,7 +326,7 @@ def test_a_run_knows_its_input_by_any_path_and_takes_no_other_file_for_it(cli, f
 def test_a_run_from_the_pretrained_migration_agent_inherits_its_public_traces():
     history = allocenv.load("storage_migration").training_record.data.history
 
-    assert len(history.training) == 4 * 20_000 // BLOCK_REQUESTS
+    assert len(history.training.split()) == 4 * 20_000 // BLOCK_REQUESTS
 
 
 def test_a_column_that_may_hold_lengths_is_named():

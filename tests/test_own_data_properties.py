@@ -208,7 +208,7 @@ def check_two_rounds(problem, rounds):
     for config in (first.best.config, second.best.config):
         for seen in (config.make_problem(), config.make_validation_problem()):
             results = allocenv.evaluate(second, instances=seen.validation_instances(2), against="naive,rule")
-            assert second.best.folder.name in (*results.warnings, *results.validated)
+            assert not results.is_fair_to(second.best.folder.name)
             assert recommend(results).method is None
 
     on_first_test = allocenv.evaluate(second, instances=first.best.data.test, against="naive,rule", save=True)

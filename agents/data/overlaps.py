@@ -3,7 +3,9 @@
 from collections.abc import Sequence
 
 from allocenv.agents.config import RunConfig, build_problem
-from allocenv.agents.data.training_data import RunData, count_seen, count_shared, training_instances
+from allocenv.agents.data.exposure import Exposure
+from allocenv.agents.data.training_data import RunData, Split
+from allocenv.agents.data.training_record import TrainingRecord
 from allocenv.core import Instance, Problem
 from allocenv.core.instances.instance_sets import INSTANCES_PER_SET, TEST
 from allocenv.core.instances.own_data import all_instances
@@ -20,14 +22,14 @@ def validate_test_data(config: RunConfig, data: RunData) -> None:
     problem = build_problem(config.problem, data.test_params(config.params), config.name)
     members = list(problem.instance_set(TEST))
 
-    for role, checksums in (("trained", data.history.training), ("validated", data.history.validation)):
-        for label, instance in members:
-            if count_seen(problem, [instance], checksums):
-                when = "" if config.init is None else f", now or in {config.init}"
-                statement = f"the test would repeat data that the agent is {role} on{when}. It is in {label}"
-                raise InputError.saying(config.input, f"{statement}. Remove the repeated data from the input")
+    exposures = data.history.exposures(problem, [instance for _, instance in members])
+    if not (highest := max(exposures)).is_fair:
+        label, _ = members[exposures.index(highest)]
+        when = "" if config.init is None else f", now or in {config.init}"
+        statement = f"the test would repeat data that the agent is {highest.name.lower()} on{when}. It is in {label}"
+        raise InputError.saying(config.input, f"{statement}. Remove the repeated data from the input")
 
-    if config.test_files:
+    if data.split is Split.FILES:
         _validate_no_copies(config.input, problem, members)
 
 
@@ -37,14 +39,13 @@ def warn_of_seen_validation(config: RunConfig, data: RunData) -> None:
         return
 
     validation_problem = config.make_validation_problem()
-    if data.validation and data.test != data.validation:
+    if data.validation and data.split is not Split.HALVES:
         instances = list(all_instances(validation_problem))
     else:
         instances = validation_problem.validation_instances(INSTANCES_PER_SET)
 
-    problem = config.make_problem()
-    n_shared = count_shared(problem, instances, training_instances(problem, config.seed))
-    if n_shared := max(n_shared, count_seen(problem, instances, data.history.training)):
+    exposures = TrainingRecord(config.name, config, None, data).exposures(validation_problem, instances)
+    if n_shared := exposures.count(Exposure.TRAINED):
         warn_once(
             f"Warning: {n_shared} of the {len(instances)} validation instances overlap with the training data, so the "
             "validation scores will be too high. Remove the repeated data from one of the two."

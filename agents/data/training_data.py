@@ -1,16 +1,18 @@
 """The roles of a run's data. They are decided once, before the training, and stored with the run and its weights."""
 
 import os
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import Enum
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
 from allocenv.agents.config import RunConfig
+from allocenv.agents.data.exposure import Exposure
 from allocenv.agents.data.feature_ranges import FeatureRanges, merge_ranges
-from allocenv.agents.data.similarity import sketch_of
+from allocenv.agents.data.similarity import largest_share, sketch_of
 from allocenv.agents.files.runs import find_runs
 from allocenv.core import Instance, Problem
 from allocenv.core.instances.supply import InstanceList, describe_source, is_users_path, source_entries, source_names
@@ -29,30 +31,57 @@ class DataHistory:
     It holds checksums of the content, since files move, change and go.
 
     Attributes:
-        training: the checksums of the training data.
+        training: the checksums of the training data, with spaces between them. Thousands then take one line of JSON.
         validation: those of any other data that was used to choose a checkpoint.
         sketches: a `sketch_of` each training file, by which a near copy is recognised.
         is_complete: False if the weights began as those of a model whose data is not known.
         feature_ranges: the values that a user's own features have taken. A run adds its own when a session ends.
     """
 
-    training: tuple[str, ...] = ()
-    validation: tuple[str, ...] = ()
+    training: str = ""
+    validation: str = ""
     sketches: tuple[str, ...] = ()
     is_complete: bool = True
     feature_ranges: FeatureRanges = field(default_factory=dict, hash=False)
 
     def __or__(self, other: "DataHistory") -> "DataHistory":
         return DataHistory(
-            training=tuple(sorted({*self.training, *other.training})),
-            validation=tuple(sorted({*self.validation, *other.validation})),
+            training=_joined([*self.training.split(), *other.training.split()]),
+            validation=_joined([*self.validation.split(), *other.validation.split()]),
             sketches=tuple(sorted({*self.sketches, *other.sketches})),
             is_complete=self.is_complete and other.is_complete,
             feature_ranges=merge_ranges(self.feature_ranges, other.feature_ranges),
         )
 
+    def exposures(self, problem: Problem, instances: Iterable[Instance]) -> list[Exposure]:
+        """Return how much the weights have seen of each instance."""
+        own_data = spec_of(problem).own_data
+        training, validation = set(self.training.split()), set(self.validation.split())
+
+        def exposure_to(instance: Instance) -> Exposure:
+            checksums = set(own_data.checksums(instance)) if training or validation else set()
+            if checksums & training:
+                return Exposure.TRAINED
+            if checksums & validation:
+                return Exposure.VALIDATED
+            if self.sketches and largest_share(own_data.parts(instance), self.sketches) >= own_data.near_copy_share:
+                return Exposure.NEAR_COPY
+            return Exposure.NONE if self.is_complete else Exposure.UNKNOWN
+
+        return list(map(exposure_to, instances))
+
 
 UNKNOWN_HISTORY = DataHistory(is_complete=False)
+
+
+class Split(str, Enum):
+    """How a run's test data is kept apart from the rest."""
+
+    GENERATED = "generated"  # a generator makes new instances for validation and test
+    HALVES = "halves"  # a trace or a log, of which the problem holds out one half
+    FILES = "files"  # the test has files of its own
+    ALL_TRAINING = "all training"  # there is no test data, and the training data validates too
+    NO_TEST = "no test"  # there is data for training and for validation, but none for a test
 
 
 @dataclass(frozen=True)
@@ -66,6 +95,7 @@ class RunData:
         train: the sources of the training episodes.
         validation: those of the instances on which the checkpoint is chosen.
         test: those on which `evaluate` tests the run by default.
+        split: the kind of this division.
         held_out: the part that `train --input` has set aside, in words.
         place: a hash of where the data lies.
         files: the checksum of each training and validation file, by its path.
@@ -77,6 +107,7 @@ class RunData:
     train: tuple[str, ...] = ()
     validation: tuple[str, ...] = ()
     test: tuple[str, ...] = ()
+    split: Split = Split.GENERATED
     held_out: str = ""
     place: str = ""
     files: Mapping[str, str] = field(default_factory=dict)
@@ -93,17 +124,28 @@ class RunData:
         own_data = spec_of(training_problem).own_data
         training_data = _data_in(training_problem) if train else []
         validation_data = _data_in(validation_problem) if validation and "source" in config.train_params else []
+        sketches = [sketch_of(own_data.parts(data), own_data.sketch_size) for data in training_data]
         history = DataHistory(
             training=_checksums(training_problem, training_data),
             validation=_checksums(validation_problem, validation_data),
-            sketches=tuple(filter(None, (sketch_of(own_data.parts(data)) for data in training_data))),
+            sketches=tuple(filter(None, sketches)),
         )
 
-        test = config.test_files or (validation if validation and _holds_out_a_part(validation_problem) else ())
+        if config.test_files:
+            split = Split.FILES
+        elif not validation:
+            split = Split.GENERATED
+        elif _holds_out_a_part(validation_problem):
+            split = Split.HALVES
+        else:
+            split = Split.ALL_TRAINING if validation == train else Split.NO_TEST
+
+        test = validation if split is Split.HALVES else config.test_files
         return cls(
             train=train,
             validation=validation,
             test=test,
+            split=split,
             place=place_of_data([config.input] if config.input else [*train, *validation]),
             files=file_checksums(type(training_problem), map(os.fspath, config.source_paths)),
             test_files=file_checksums(type(training_problem), test),
@@ -114,15 +156,15 @@ class RunData:
     @property
     def why_untestable(self) -> str:
         """Why the run can be judged only on data that the user names; empty if it has test data or a generator."""
-        if self.test or not self.validation:
-            return ""
-        if self.validation == self.train:
+        if self.split is Split.ALL_TRAINING:
             return "all of the data was used for training"
-        return "the data in `source` was used to select the checkpoint"
+        if self.split is Split.NO_TEST:
+            return "the data in `source` was used to select the checkpoint"
+        return ""
 
     def test_params(self, params: Mapping[str, Any]) -> dict[str, Any]:
         """Return the run's parameters with its test files as the source, if it has any of their own."""
-        return dict(params) if self.test in ((), self.validation) else {**params, "source": self.test}
+        return {**params, "source": self.test} if self.split is Split.FILES else dict(params)
 
     def is_same_as(self, other: "RunData") -> bool:
         """Return whether two runs use the same data. It may have been moved or edited, but not both, nor replaced."""
@@ -131,8 +173,8 @@ class RunData:
         if sorted(self.files.values()) == sorted(other.files.values()):
             return True
 
-        training = set(self.history.training)
-        return self.place == other.place and not (training and training.isdisjoint(other.history.training))
+        training = set(self.history.training.split())
+        return self.place == other.place and not (training and training.isdisjoint(other.history.training.split()))
 
 
 def place_of_data(names: Sequence[str]) -> str:
@@ -148,19 +190,13 @@ def file_checksums(problem_class: type[Problem], names: Iterable[str]) -> dict[s
     return {file.as_posix(): checksum(file) for path in paths for file in _files_in(path, is_flat)}
 
 
-def count_seen(problem: Problem, instances: Iterable[Instance], checksums: Collection[str]) -> int:
-    """Return how many of the instances have data with one of these checksums."""
-    known = set(checksums)
-    return sum(not known.isdisjoint(spec_of(problem).own_data.checksums(instance)) for instance in instances if known)
-
-
-def count_shared(problem: Problem, instances: Iterable[Instance], others: Sequence[Instance]) -> int:
-    """Return how many of the instances are among the others, or have data in common with one."""
+def are_shared(problem: Problem, instances: Iterable[Instance], others: Sequence[Instance]) -> list[bool]:
+    """Return for each instance whether it is among the others, or has data in common with one."""
     if problem.instances_share_data:
-        return sum(any(problem.overlap(instance, other) for other in others) for instance in instances)
+        return [any(problem.overlap(instance, other) for other in others) for instance in instances]
 
     other_fingerprints = set(map(fingerprint, others))
-    return sum(fingerprint(instance) in other_fingerprints for instance in instances)
+    return [fingerprint(instance) in other_fingerprints for instance in instances]
 
 
 def training_instances(problem: Problem, seed: int) -> Sequence[Instance]:
@@ -199,9 +235,13 @@ def _data_in(problem: Problem) -> list[object]:
     return list(spec_of(problem).own_data.training_data(problem)) if "source" in problem.sampling_params else []
 
 
-def _checksums(problem: Problem, all_data: Iterable[object]) -> tuple[str, ...]:
+def _checksums(problem: Problem, all_data: Iterable[object]) -> str:
     checksums_of = spec_of(problem).own_data.checksums
-    return tuple(sorted({each for data in all_data for each in checksums_of(data)}))
+    return _joined(each for data in all_data for each in checksums_of(data))
+
+
+def _joined(checksums: Iterable[str]) -> str:
+    return " ".join(sorted(set(checksums)))
 
 
 def _files_in(path: Path, is_flat: bool) -> Iterator[Path]:

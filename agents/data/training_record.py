@@ -1,6 +1,6 @@
 """How an agent was trained, as far as an evaluation must know to give it the right problem and to judge it fairly."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
@@ -8,12 +8,15 @@ from typing import Any
 import numpy as np
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.data.similarity import largest_share
-from allocenv.agents.data.training_data import RunData, count_seen, count_shared, training_instances
+from allocenv.agents.data.exposure import Exposure
+from allocenv.agents.data.training_data import RunData, are_shared, training_instances
 from allocenv.agents.files.model_cards import ModelCard
 from allocenv.core import Instance, Problem
+from allocenv.core.instances.instance_sets import TEST
+from allocenv.core.instances.origin import SYNTHETIC
 from allocenv.core.instances.own_data import all_instances
-from allocenv.problems.registry import PROBLEMS, are_related, built_in, spec_of
+from allocenv.problems.origins import origin_of
+from allocenv.problems.registry import PROBLEMS, are_related, built_in
 from allocenv.utils.errors import UserError
 from allocenv.utils.files.paths import MissingData
 
@@ -79,31 +82,38 @@ class TrainingRecord:
         """Return the training problem of the `usable_config`."""
         return self.usable_config.make_problem()
 
-    def count_validated_on(self, problem: Problem, instances: Sequence[Instance]) -> int:
-        """Return how many of the instances overlap with the user's data that has chosen the agent's checkpoint."""
-        n_seen = count_seen(problem, instances, self.data.history.validation)
-        has_own_list = bool(self.data.validation) and self.data.validation != self.data.train
-        if not (has_own_list and _has_own_overlap(problem) and self.has_its_data):
-            return n_seen
+    def exposures(self, problem: Problem, instances: Sequence[Instance], are_generated: bool = False) -> list[Exposure]:
+        """Return how much the agent and its ancestors have seen of each instance.
 
-        listed = list(all_instances(self.config.make_validation_problem()))
-        return max(n_seen, count_shared(problem, instances, listed))
-
-    def was_trained_on(self, problem: Problem, instances: Sequence[Instance]) -> bool:
-        """Return whether the agent or one of its ancestors is known to have been trained on any of these instances."""
+        Args:
+            problem: the problem of the instances. Raises UserError if it is unrelated to the agent's.
+            instances: the instances.
+            are_generated: whether they are a set of one of our generators. No training can have the seeds of those.
+        """
         self.validate_class(type(problem))
-        if count_seen(problem, instances, self.data.history.training):
-            return True
+        history = self.data.history
+        if not (self.card or history.training or self.has_its_data):
+            history = replace(history, is_complete=False)
+
+        exposures = history.exposures(problem, instances)
+        if are_generated and not history.training and origin_of(self.make_problem(), TEST) == SYNTHETIC:
+            return exposures
+
+        for exposure, seen_instances in self._seen_without_checksums(problem):
+            for index in np.flatnonzero(are_shared(problem, instances, seen_instances)):
+                exposures[index] = max(exposures[index], exposure)
+        return exposures
+
+    def _seen_without_checksums(self, problem: Problem) -> Iterator[tuple[Exposure, Sequence[Instance]]]:
+        """Yield the training and validation instances, where the history's checksums may not cover them."""
+        if not self.has_its_data:
+            return
 
         has_files = bool(self.data.train and self.data.files)  # their checksums hold, whatever has become of them
-        if not self.has_its_data or (has_files and not _has_own_overlap(problem)):
-            return False
-        return count_shared(problem, instances, training_instances(self.make_problem(), self.config.seed)) > 0
-
-    def shares_with_training(self, problem: Problem, instances: Sequence[Instance]) -> list[float]:
-        """Return for each instance the largest share of one training file that it repeats, from 0 to 1."""
-        parts_of = spec_of(problem).own_data.parts
-        return [largest_share(parts_of(instance), self.data.history.sketches) for instance in instances]
+        if _has_own_overlap(problem) or not has_files:
+            yield Exposure.TRAINED, training_instances(self.make_problem(), self.config.seed)
+        if _has_own_overlap(problem) and self.data.validation and "source" in self.config.train_params:
+            yield Exposure.VALIDATED, list(all_instances(self.config.make_validation_problem()))
 
 
 def _can_read(config: RunConfig) -> bool:

@@ -95,7 +95,7 @@ def _compare_command(saved: Sequence[Path], problems_or_runs: Sequence[str]) -> 
 
 def _has_invalid_results(results: "allocenv.Results") -> bool:
     from allocenv.core.problem.episode import DEAD_END
-    from allocenv.evaluation.kinds import YOURS
+    from allocenv.evaluation.kinds import PRETRAINED, YOURS
     from allocenv.heuristics import HEURISTICS
 
     # The general heuristics may be unable to finish an episode of a user's problem, which is not the user's fault.
@@ -106,7 +106,8 @@ def _has_invalid_results(results: "allocenv.Results") -> bool:
         if not row.legal and row.method not in excused
     )
     has_bug = any(row.traceback for row in results.rows)
-    return bool(results.warnings) or has_illegal_plan or has_bug
+    has_warning = any(results.kinds.get(method) != PRETRAINED for method in results.warnings)
+    return has_warning or has_illegal_plan or has_bug
 
 
 def _parse_agents(arguments: Sequence[str]) -> dict[str, Sequence[object]]:

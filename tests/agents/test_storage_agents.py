@@ -11,6 +11,7 @@ from tensorboard.backend.event_processing.event_accumulator import EventAccumula
 import allocenv
 from allocenv.agents.acting.agent import ObservationPolicy
 from allocenv.agents.config import RunConfig
+from allocenv.agents.data.exposure import Exposure
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.sb3.model import SB3Model
 from allocenv.core.solving.rollout import rollout
@@ -150,9 +151,13 @@ def test_no_pretrained_agent_has_seen_the_real_test_set():
     problem = allocenv.make_problem("storage")
     test, validation = ([window for _, window in problem.instance_set(name)] for name in ("real", "real_validation"))
 
-    assert not allocenv.load("storage_two_stage").training_record.was_trained_on(problem, test + validation)
-    assert not allocenv.load("storage_migration").training_record.was_trained_on(problem, test)
-    assert allocenv.load("storage_migration").training_record.was_trained_on(problem, validation)
+    placement, migration = (allocenv.load(f"storage_{name}").training_record for name in ("two_stage", "migration"))
+    for_migration = [window for _, window in problem.instance_set("real_migration")]
+
+    assert max(placement.exposures(problem, test + validation)) is Exposure.NONE
+    assert max(migration.exposures(problem, for_migration)) is Exposure.NONE
+    assert max(migration.exposures(problem, test)).is_fair
+    assert max(migration.exposures(problem, validation)) is Exposure.TRAINED
 
 
 def test_intervals_count_each_recording_once():

@@ -8,7 +8,7 @@ import pytest
 
 import allocenv
 from allocenv.agents.config import RunConfig
-from allocenv.agents.data.training_data import count_shared, training_instances
+from allocenv.agents.data.training_data import are_shared, training_instances
 from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.registry import AGENTS
@@ -148,15 +148,15 @@ def test_training_on_the_evaluation_instances_is_caught():
 
     evaluation_instances = [np.array([1, 2]), np.array([1, 3])]
 
-    assert count_shared(Toy(), evaluation_instances, training_instances(ThreeInstances(), seed=0))
-    assert not count_shared(Toy(), evaluation_instances, training_instances(ThreeInstances(offset=10), seed=0))
+    assert any(are_shared(Toy(), evaluation_instances, training_instances(ThreeInstances(), seed=0)))
+    assert not any(are_shared(Toy(), evaluation_instances, training_instances(ThreeInstances(offset=10), seed=0)))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", PROBLEMS)
 def test_training_samples_no_instance_of_the_test_set(name):
     problem = make_problem(name)
-    assert not count_shared(problem, instances_of(problem, "test"), training_instances(problem, seed=0))
+    assert not any(are_shared(problem, instances_of(problem, "test"), training_instances(problem, seed=0)))
 
 
 @pytest.mark.slow

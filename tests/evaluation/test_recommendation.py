@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from scipy.stats import ttest_1samp
 
+from allocenv.agents.data.exposure import Exposure
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.core.reporting.rows import Row
 from allocenv.evaluation.analysis.recommendation import describe_recommendation, recommend
@@ -64,12 +65,23 @@ def test_no_usable_row_is_clearly_ahead_of_the_recommended_one_and_a_tie_goes_to
     assert all(costs[chosen].mean() <= costs[method].mean() for method in USABLE if EFFORT[method] <= EFFORT[chosen])
 
 
-@given(cost_tables(), st.sampled_from([{"warnings": {"mine": "TRAINED ON THESE"}}, {"validated": ("mine",)}]))
+@given(
+    cost_tables(),
+    st.sampled_from([{"warnings": {"mine": "TRAINED ON THESE"}}, {"exposures": {"mine": Exposure.VALIDATED}}]),
+)
 def test_an_unfair_test_names_nothing_and_says_why(costs, unfairness):
     results = replace(results_of(**costs), **unfairness)
 
     assert recommend(results).method is None
     assert describe_recommendation(results).startswith("No method can be recommended, since")
+
+
+@given(cost_tables(), st.sampled_from([Exposure.VALIDATED, Exposure.TRAINED]))
+def test_an_exposed_pretrained_row_changes_no_advice_among_the_others(costs, exposure):
+    with_row = replace(results_of(**costs), exposures={"pretrained": exposure})
+    del costs["pretrained"]
+
+    assert describe_recommendation(with_row) == describe_recommendation(results_of(**costs))
 
 
 @pytest.mark.parametrize(

@@ -83,9 +83,11 @@ class OwnData(NamedTuple):
         checksums: (instance) -> a checksum of each piece of data that it may share with others, such as a question.
             A run stores them, so they must not depend on the name of a file.
         reading_params: the parameters that say how files are read. A run does not take them along to a named set.
-        parts: (instance) -> a description of each of its parts, such as a VM with its machine. Two files that have
-            most of them in common are not independent instances.
+        parts: (instance) -> a description of each of its parts, such as a VM with its machine. They must not depend
+            on their place in the file.
         parts_name: what messages call those parts.
+        near_copy_share: an instance is nearly a copy of another if either has this share of its parts in the other.
+        sketch_size: the number of parts that a run stores of each training file; None for all.
         tune: (the problem in training) -> better settings for a heuristic on top of which the agent acts.
         tuned_params: the parameters that `tune` sets. They are among the problem's `interface_params`, so an agent
             keeps its own values, and passes them on to a run that starts from it.
@@ -97,6 +99,8 @@ class OwnData(NamedTuple):
     reading_params: tuple[str, ...] = ()
     parts: Callable[[Any], Iterable[object]] = lambda instance: ()
     parts_name: str = "parts"
+    near_copy_share: float = 0.8
+    sketch_size: int | None = 64
     tune: Callable[[Any], Tuning] = lambda problem: Tuning()
     tuned_params: tuple[str, ...] = ()
 

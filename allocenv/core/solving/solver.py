@@ -153,6 +153,7 @@ class SolverSpec(NamedTuple):
         training_params: the problem's parameters when the weights were trained; None if unknown.
         only_after: for an `anytime` solver, the name of a solver that is best on the same kind of instance. In the
             planner, it replaces the other searches while the best plan is from one of the two, and else stays out.
+        pretrained: the name of the pretrained agent whose weights the solver uses; empty for any other solver.
     """
 
     solver: Solver
@@ -163,3 +164,4 @@ class SolverSpec(NamedTuple):
     batch_solver: BatchSolver | None = None
     training_params: Mapping[str, Any] | None = None
     only_after: str = ""
+    pretrained: str = ""

@@ -63,6 +63,7 @@ def usable_methods(results: ResultData) -> list[MethodSummary]:
         summary
         for summary in summarize(results)
         if summary.valid and summary.kind in _EFFORT_BY_KIND and not kinds.is_search(summary.method, summary.kind)
+        if results.is_fair_to(summary.method)
     ]
     return sorted(usable, key=lambda summary: (summary.objective.mean, summary.kind == kinds.NAIVE))
 
@@ -98,7 +99,7 @@ def _why_unfair(results: ResultData) -> str:
     for method in (method for method in results.methods if results.kinds.get(method) == kinds.YOURS):
         if method in results.warnings:
             return f"the test is not fair to {method} ({results.warnings[method].lower()})"
-        if method in results.validated:
+        if not results.is_fair_to(method):
             return f"the checkpoint of {method} was chosen on some of these instances"
     return ""
 

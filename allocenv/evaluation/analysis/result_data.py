@@ -7,6 +7,7 @@ from typing import Any
 import numpy as np
 from typing_extensions import Self
 
+from allocenv.agents.data.exposure import Exposure
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.core.instances.instance_sets import TEST
 from allocenv.core.reporting.rows import Column, Row, methods_of
@@ -43,7 +44,7 @@ class ResultData:
     note: str = ""  # an explanation of these columns
     name_ending: str = ""  # the parameters that tell this setting of the problem from others, such as `-n_pms=20`
     origin: str = ""  # where the instances come from, such as `synthetic data`
-    validated: tuple[str, ...] = ()  # the methods whose checkpoints these instances have chosen; they get no verdict
+    exposures: Mapping[str, Exposure] = field(default_factory=dict)  # method with weights -> its highest exposure
 
     @property
     def name(self) -> str:
@@ -98,6 +99,10 @@ class ResultData:
         """Return how far a mean cost is above `mean_bound`, as a fraction of it; None if the table shows no excess."""
         bound = self.mean_bound
         return (mean_cost - bound) / abs(bound) if bound and self.shows_excess else None
+
+    def is_fair_to(self, method: str) -> bool:
+        """Return whether the instances have neither trained a method nor chosen its checkpoint."""
+        return self.exposures.get(method, Exposure.NONE).is_fair
 
     def n_runs(self, method: str) -> int:
         """Return the number of training runs evaluated for a method."""

@@ -288,7 +288,7 @@ def _summarize_method(results: ResultData, method: str, reference: str, scale: S
 
     difference = difference_between(results, method, reference)
     is_compared = valid and method != reference and is_valid(results, reference)
-    is_unseen = {method, reference}.isdisjoint(results.validated)
+    is_unseen = results.is_fair_to(method) and results.is_fair_to(reference)
     has_verdict = is_compared and is_unseen and has_interval(results, method, reference)
 
     return MethodSummary(

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.data.training_data import RunData, file_checksums
+from allocenv.agents.data.training_data import RunData, Split, file_checksums
 from allocenv.agents.data.training_record import TrainingRecord
 from allocenv.agents.files.runs import find_runs
 from allocenv.agents.files.sources import find_agent_files
@@ -45,7 +45,7 @@ def evaluation_params(config: RunConfig, data: RunData) -> dict[str, Any]:
         if name in params and is_ignored_by_source(problem, name, params[name]):
             del params[name]
 
-    if data.why_untestable and data.validation == data.train:
+    if data.split is Split.ALL_TRAINING:
         params.pop("source", None)
     return params
 
@@ -124,7 +124,7 @@ def _validate_test_files(record: TrainingRecord) -> None:
     if not present:
         return
 
-    is_split_in_halves = record.data.test == record.data.validation
+    is_split_in_halves = record.data.split is Split.HALVES
     for name in sorted(stored.keys() | present.keys()):
         if stored.get(name) == present.get(name):
             continue

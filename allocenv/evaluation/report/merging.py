@@ -59,7 +59,7 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
     kinds = dict(first.results.kinds)
     warnings = dict(first.results.warnings)
     checkpoints = dict(first.results.checkpoints)
-    validated = list(first.results.validated)
+    exposures = dict(first.results.exposures)
     reused = list(first.results.details.get("reused", ()))
 
     for method in second.results.methods:
@@ -74,8 +74,8 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
             warnings[name] = second.results.warnings[method]
         if method in second.results.checkpoints:
             checkpoints[name] = second.results.checkpoints[method]
-        if method in second.results.validated:
-            validated.append(name)
+        if method in second.results.exposures:
+            exposures[name] = second.results.exposures[method]
         if method in second.results.details.get("reused", ()):
             reused.append(name)
 
@@ -91,7 +91,7 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
         kinds=kinds,
         warnings=warnings,
         checkpoints=checkpoints,
-        validated=tuple(validated),
+        exposures=exposures,
         bounds=bounds,
         best_known={**second.results.best_known, **first.results.best_known},
         provenance=provenance,

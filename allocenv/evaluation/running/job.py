@@ -235,6 +235,7 @@ class EvaluationJob:
                 is_baseline=True,
                 trained_for=spec.trained_for,
                 training_params=spec.training_params,
+                pretrained=spec.pretrained,
             )
         return baselines
 

@@ -14,9 +14,8 @@ import numpy as np
 from allocenv.agents.acting.agent import Agent, ObservationPolicy
 from allocenv.agents.config.code import named_code
 from allocenv.agents.config.overrides import flatten_tables
+from allocenv.agents.data.exposure import Exposure
 from allocenv.agents.data.feature_ranges import describe_departures, ranges_in_plans
-from allocenv.agents.data.similarity import NEAR_COPY_SHARE
-from allocenv.agents.data.training_record import TrainingRecord
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.checker.future import other_future
 from allocenv.checker.leakage import (
@@ -27,8 +26,6 @@ from allocenv.checker.leakage import (
 )
 from allocenv.checker.views import check_views
 from allocenv.core import Problem
-from allocenv.core.instances.instance_sets import TEST, VALIDATION, full_name
-from allocenv.core.instances.origin import SYNTHETIC
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.reporting.report import BEST_KNOWN
 from allocenv.core.reporting.rows import Row, methods_of
@@ -48,12 +45,12 @@ from allocenv.evaluation.running.comparisons import (
     collect_rows,
 )
 from allocenv.evaluation.running.drawing import draw_pictures
+from allocenv.evaluation.running.fairness import exposure_cautions, find_exposures
 from allocenv.evaluation.running.job import BUILT_IN_PREFIX, EvaluationJob, WorkerJob
 from allocenv.evaluation.running.reuse import BaselineCache
 from allocenv.evaluation.running.runner import Method, MethodRunner
 from allocenv.evaluation.tables.text import CAUTION, print_table
 from allocenv.heuristics import GENERAL_SOLVERS
-from allocenv.problems.origins import origin_of
 from allocenv.problems.registry import built_in, is_user_defined, registrations, solvers_of, spec_of
 from allocenv.problems.variants import control_of
 from allocenv.utils.code.provenance import provenance
@@ -155,7 +152,9 @@ def _results_without_rows(
     objective = ObjectiveLabel.of(setting.problem)
     source_of = spec_of(setting.problem).report.source
     naive, rules = job.scale_rows()
-    overlaps = _overlap_cautions(job)
+
+    exposures = find_exposures(job)
+    trained_rows = [row for row, by_instance in exposures.items() if Exposure.TRAINED in by_instance]
 
     return Results(
         problem=setting.problem_name,
@@ -163,7 +162,7 @@ def _results_without_rows(
         objective=objective.name,
         rows=[],
         kinds={name: method.kind for name, method in methods.items()},
-        warnings=warnings,
+        warnings={**warnings, **dict.fromkeys(trained_rows, TRAINED_ON_THESE)},
         higher_is_better=objective.higher_is_better,
         naive=naive,
         rules=rules,
@@ -179,9 +178,7 @@ def _results_without_rows(
                 *setting.notes,
                 *job.objective_notes(methods),
                 *job.outside_training_notes(),
-                *overlaps.values(),
-                *_lost_data_cautions(job),
-                *_near_copy_cautions(job),
+                *exposure_cautions(setting, exposures),
                 *_stop_rule_cautions(job),
                 *_own_tuning_cautions(job),
             ],
@@ -190,7 +187,7 @@ def _results_without_rows(
         },
         name_ending=job.name_ending,
         origin=setting.origin,
-        validated=tuple(row for name in overlaps for row in (name, *job.search_rows(name))),
+        exposures={row: max(by_instance) for row, by_instance in exposures.items()},
     )
 
 
@@ -277,7 +274,7 @@ def _rows_per_seed(runner: MethodRunner) -> int:
 
 
 def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
-    """Return a warning for each method that reads the future, or has seen test data in training."""
+    """Return a warning for each method that reads the future, or whose rewards in training have read test data."""
     instances = [instance for _, instance in runner.instances]
     methods = runner.rounds[-1]
 
@@ -296,14 +293,8 @@ def _check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
 
     for name, runs in job.agents.items():
         records = [agent.training_record for agent in runs if agent.training_record]
-        suspects = [record for record in records if _may_share_data(record, job.setting)]
-        if any(record.was_trained_on(runner.problem, instances) for record in suspects):
-            warning = TRAINED_ON_THESE
-        elif records and records[0].has_its_data and rewards_read_held_out(records[0].make_problem(), job.seed):
-            warning = REWARDS_READ_TEST_DATA
-        else:
-            continue
-        warnings |= dict.fromkeys(methods.keys() & {name, *job.search_rows(name)}, warning)
+        if records and records[0].has_its_data and rewards_read_held_out(records[0].make_problem(), job.seed):
+            warnings |= dict.fromkeys(methods.keys() & {name, *job.search_rows(name)}, REWARDS_READ_TEST_DATA)
     return warnings
 
 
@@ -327,13 +318,6 @@ def _runs_only_our_code(agent: Agent) -> bool:
 
     is_edited = agent.checkpoint is not None and bool(agent.checkpoint.edited_code)
     return not is_edited and not named_code(flatten_tables(record.config.to_dict()), record.config.problem)
-
-
-def _may_share_data(record: TrainingRecord, setting: Setting) -> bool:
-    """Return False if both sides have only our generators, whose test seeds no training can have. Checking is slow."""
-    if not setting.is_generated or record.data.history.training:
-        return True
-    return origin_of(record.make_problem(), TEST) != SYNTHETIC
 
 
 def _is_general(problem: Problem, name: str) -> bool:
@@ -442,56 +426,6 @@ def _range_cautions(job: EvaluationJob, rows: Sequence[Row]) -> list[str]:
         ranges = ranges_in_plans(problem_for(agent, setting.problem), plans, agent.graph)
         if departures := describe_departures(ranges, record.data.history.feature_ranges):
             cautions.append(f"{CAUTION} these instances are unlike those that {name} was trained on. {departures}")
-    return cautions
-
-
-def _overlap_cautions(job: EvaluationJob) -> dict[str, str]:
-    """Return a caution for each agent whose checkpoint was chosen on some of the instances, by its name."""
-    setting = job.setting
-    instances = [instance for _, instance in setting.instances]
-    is_validation_set = setting.set_name == full_name(VALIDATION, spec_of(setting.problem).instance_set_version)
-
-    cautions = {}
-    for name, runs in job.agents.items():
-        records = {record.data.history: record for agent in runs if (record := agent.training_record)}.values()
-        if records and is_validation_set:
-            cautions[name] = (
-                f"{CAUTION} the checkpoint of {name} was selected on these instances, so it gets no verdict."
-            )
-        elif n_shared := max((each.count_validated_on(setting.problem, instances) for each in records), default=0):
-            found = f"{n_shared} of these instances overlap with the validation data of {name}, so it gets no verdict"
-            cautions[name] = f"{CAUTION} {found}. Name your test data with --instances."
-    return cautions
-
-
-def _lost_data_cautions(job: EvaluationJob) -> list[str]:
-    """Return a caution for each agent whose training data is neither here nor known by its checksums."""
-
-    def is_known(record: TrainingRecord) -> bool:
-        history = record.data.history
-        return history.is_complete and bool(record.card or history.training or record.has_its_data)
-
-    return [
-        f"{CAUTION} not all training data of {name} is known, so nothing shows that these instances are new to it."
-        for name, (agent, *_) in job.agents.items()
-        if agent.training_record and not is_known(agent.training_record)
-    ]
-
-
-def _near_copy_cautions(job: EvaluationJob) -> list[str]:
-    """Return a caution for each agent that was trained on nearly the same instances."""
-    problem = job.setting.problem
-    instances = [instance for _, instance in job.setting.instances]
-
-    cautions = []
-    for name, (agent, *_) in job.agents.items():
-        shares = agent.training_record.shares_with_training(problem, instances) if agent.training_record else []
-        if n_similar := sum(share >= NEAR_COPY_SHARE for share in shares):
-            cautions.append(
-                f"{CAUTION} {n_similar} of these {len(instances)} instances share up to {max(shares):.0%} of their "
-                f"{spec_of(problem).own_data.parts_name} with a training file of {name}. The result may not hold for "
-                "data that differs more."
-            )
     return cautions
 
 

@@ -45,6 +45,7 @@ class Method:
     is_baseline: bool = False  # it belongs to the problem, and is none of the user's agents
     trained_for: str = ""  # the objective of a pretrained agent
     training_params: Mapping[str, Any] | None = None  # the problem's parameters in its training
+    pretrained: str = ""  # its name
 
 
 class WorkItem(NamedTuple):

@@ -3,6 +3,7 @@
 import numpy as np
 
 from allocenv.agents.acting.agent import Agent, ObservationPolicy
+from allocenv.agents.data.exposure import Exposure
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.sb3.model import SB3Model
 from allocenv.core import Array, Problem
@@ -77,7 +78,8 @@ class Exam:
         """Return whether the config of an agent of `allocenv.train` shows that it has seen these instances."""
         if type(agent) is not TrainedAgent:
             return False
-        return any(agent.training_record.was_trained_on(part.problem, part.instances) for part in self.parts)
+        record = agent.training_record
+        return any(Exposure.TRAINED in record.exposures(part.problem, part.instances) for part in self.parts)
 
 
 def _problem_for(agent: Agent, part: Variation, padded_problem: Problem) -> Problem:

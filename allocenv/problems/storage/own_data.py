@@ -4,6 +4,8 @@ import math
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
+import numpy as np
+
 from allocenv.core.instances.own_data import DataSplit, OwnData, Tuning
 from allocenv.problems.storage.instances.sets import FixedWindows, Window, content_of
 from allocenv.problems.storage.instances.supplied import as_replay
@@ -19,6 +21,11 @@ MAX_REQUESTS = {"placement": 120_000, "migration": 60_000}
 MAX_PAGES = 800_000
 
 BLOCK_REQUESTS = 25  # the requests behind one checksum
+CHECKSUM_DIGITS = 12
+
+BLOCKS_PER_PART = 32  # of the blocks that start at any request, one in so many is among the `parts`
+HASH_FACTOR = np.uint64(0x9E3779B97F4A7C15)  # 2**64 divided by the golden ratio
+NEAR_COPY_SHARE = 0.25  # the halves of our public traces have less than a tenth of their blocks in common
 
 # Tuning replays its requests about a hundred times, so these limits keep it shorter than the training.
 TUNING_REQUESTS = 30_000  # of all traces together
@@ -63,8 +70,8 @@ def tune(problem: Storage) -> Tuning:
 
     windows = windows[:: math.ceil(len(windows) / TUNING_TRACES)]
     length = TUNING_REQUESTS // len(windows)
-    parts = [Window(window.trace, max(window.begin, window.end - length), window.end) for window in windows]
-    tuned = tune_heat([as_replay(part).trace for part in parts], [problem.system], TUNING_STEPS)
+    latest = [Window(window.trace, max(window.begin, window.end - length), window.end) for window in windows]
+    tuned = tune_heat([as_replay(part).trace for part in latest], [problem.system], TUNING_STEPS)
 
     if tuned.gain == 0:
         return Tuning(note="Tuning found no better settings for heat.")
@@ -78,9 +85,35 @@ def checksums(window: Window) -> Iterator[str]:
     first_block = begin + -begin % BLOCK_REQUESTS
 
     for position in range(first_block, end - BLOCK_REQUESTS + 1, BLOCK_REQUESTS):
-        yield fingerprint((position, content_of(window, position, position + BLOCK_REQUESTS)))
+        yield fingerprint((position, content_of(window, position, position + BLOCK_REQUESTS)))[:CHECKSUM_DIGITS]
+
+
+def parts(window: Window) -> list[int]:
+    """Return the hashes of some blocks of measured requests.
+
+    Their content chooses them, so a piece that was cut from a trace has the same ones wherever it begins.
+    """
+    address, n_pages, is_write = content_of(window, window.offset + window.measure_from, window.offset + window.end)
+    requests = (HASH_FACTOR * address.astype(np.uint64)) ^ (2 * n_pages + is_write).astype(np.uint64)
+
+    n_blocks = max(len(requests) - BLOCK_REQUESTS + 1, 0)
+    hashes = np.zeros(n_blocks, np.uint64)
+    for index in range(BLOCK_REQUESTS):
+        hashes = HASH_FACTOR * (hashes + requests[index : index + n_blocks])
+
+    chosen: list[int] = hashes[hashes < 2**64 // BLOCKS_PER_PART].tolist()
+    return chosen
 
 
 OWN_DATA = OwnData(
-    split, training_data, checksums, reading_params=Storage.generator_params, tune=tune, tuned_params=("heat_settings",)
+    split,
+    training_data,
+    checksums,
+    reading_params=Storage.generator_params,
+    parts=parts,
+    parts_name="requests",
+    near_copy_share=NEAR_COPY_SHARE,
+    sketch_size=None,
+    tune=tune,
+    tuned_params=("heat_settings",),
 )

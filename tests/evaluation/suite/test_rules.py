@@ -216,7 +216,7 @@ def test_no_other_method_of_an_agent_is_shown_the_test():
         def training_record(self):
             return self
 
-        def was_trained_on(self, problem, instances):
+        def exposures(self, problem, instances):
             raise AssertionError("It was shown the instances.")
 
         def has_fixed_sizes(self, problem):

@@ -1,0 +1,70 @@
+"""Whether the instances of an evaluation are new to each row that has trained weights."""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from allocenv.agents.data.exposure import Exposure
+from allocenv.agents.data.stored import exported_data
+from allocenv.agents.files.model_cards import model_cards, weights_file
+from allocenv.core.instances.instance_sets import VALIDATION, full_name
+from allocenv.core.instances.origin import SYNTHETIC
+from allocenv.evaluation.inputs.setting import Setting
+from allocenv.evaluation.running.job import EvaluationJob
+from allocenv.evaluation.tables.text import CAUTION
+from allocenv.problems.registry import spec_of
+
+
+def find_exposures(job: EvaluationJob) -> dict[str, list[Exposure]]:
+    """Return each row's exposure to each instance, if its training is known. Of several seeds, the highest counts."""
+    setting = job.setting
+    instances = [instance for _, instance in setting.instances]
+    lowest = Exposure.VALIDATED if _is_validation_set(setting) else Exposure.NONE
+
+    exposures = {}
+    for name, runs in job.agents.items():
+        records = [agent.training_record for agent in runs if agent.training_record]
+        by_seed = [record.exposures(setting.problem, instances, setting.is_generated) for record in records]
+        if by_seed:
+            highest = [max(lowest, *of_instance) for of_instance in zip(*by_seed, strict=True)]
+            exposures |= {row: highest for row in (name, *job.search_rows(name)) if row in job.methods}
+
+    for row, method in job.methods.items():
+        if method.pretrained:
+            exposures[row] = _pretrained_exposures(method.pretrained, setting)
+    return exposures
+
+
+def exposure_cautions(setting: Setting, exposures: Mapping[str, Sequence[Exposure]]) -> Iterator[str]:
+    """Yield a caution for each exposed row. One that was trained on the instances gets a warning instead."""
+    parts_name = spec_of(setting.problem).own_data.parts_name
+
+    for row, by_instance in exposures.items():
+        exposure = max(by_instance)
+        subject = f"{by_instance.count(exposure)} of these instances overlap"
+
+        if exposure is Exposure.VALIDATED and _is_validation_set(setting):
+            yield f"{CAUTION} the checkpoint of {row} was selected on these instances, so it gets no verdict."
+        elif exposure is Exposure.VALIDATED:
+            advice = "Name your test data with --instances"
+            yield f"{CAUTION} {subject} with the validation data of {row}, so it gets no verdict. {advice}."
+        elif exposure is Exposure.NEAR_COPY:
+            consequence = "The result may not hold for data that differs more"
+            yield f"{CAUTION} {subject} with a training file of {row} in many {parts_name}. {consequence}."
+        elif exposure is Exposure.UNKNOWN:
+            consequence = "so nothing shows that these instances are new to it"
+            yield f"{CAUTION} not all training data of {row} is known, {consequence}."
+
+
+def _pretrained_exposures(name: str, setting: Setting) -> list[Exposure]:
+    """Return the exposures of a pretrained agent from its card alone, since reading its config would import torch."""
+    card = model_cards()[name]
+    instances = [instance for _, instance in setting.instances]
+
+    if setting.origin != SYNTHETIC:
+        return exported_data(card, weights_file(name)).history.exposures(setting.problem, instances)
+
+    is_its_validation = _is_validation_set(setting) and setting.params.items() <= card["config"]["params"].items()
+    return len(instances) * [Exposure.VALIDATED if is_its_validation else Exposure.NONE]
+
+
+def _is_validation_set(setting: Setting) -> bool:
+    return setting.set_name == full_name(VALIDATION, spec_of(setting.problem).instance_set_version)
