@@ -71,8 +71,8 @@ def train(
     Args:
         config: a problem name such as `"vm"` (which trains its two-stage agent), a built-in config such as
             `"vm/vmr2l"`, a problem with any agent such as `"vm/dqn"`, several such as
-            `"vm/two_stage,maskable_ppo"`, a TOML file, or the equivalent dictionary. Or a list of any of these.
-            A file or dictionary changes the built-in config of its problem and agent, just as `overrides` do.
+            `"vm/two_stage,maskable_ppo"`, a TOML file, the equivalent dictionary, or a run to continue. Or a list of
+            any of these. A file or dictionary changes the built-in config of its problem and agent, as `overrides` do.
         input: a file or folder of your own data. The pretrained agent is briefly fine-tuned on one part, and evaluated
             on the rest. That evaluation is saved beside the runs. Name any `columns` or `format` among the `overrides`.
         seed: a random seed that overrides the config's (default: 0).

@@ -14,9 +14,9 @@ from hypothesis import HealthCheck, Phase, example, given, settings
 from hypothesis import strategies as st
 
 import allocenv
-from allocenv.agents.config import config_names, find_config, format_assignments
+from allocenv.agents.config import RunConfig, config_names, find_config, format_assignments
 from allocenv.agents.config.layers import ConfigLayers
-from allocenv.agents.config.overrides import apply_override
+from allocenv.agents.config.overrides import apply_override, flatten_tables
 from allocenv.agents.config.toml import format_toml
 from allocenv.agents.engines.fine_tuning import adapt
 from allocenv.agents.loading.export import export_run
@@ -149,6 +149,54 @@ def test_a_file_a_dictionary_and_set_give_the_same_config(problem, changes, has_
         assert planned(file, {}, data) == planned(tables, {}, data) == expected
         assert (expected.init is not None) == has_input
         assert expected.train.learning_rate == changes.get("train.learning_rate", expected.train.learning_rate)
+
+
+#: For each problem, a parameter to which its built-in config gives another value in training, with two more values
+IN_TRAINING = {
+    "vm": ("max_moves", [2, 3]),
+    "storage": ("warm", [1, 2]),
+    "storage/migration": ("episode", [20, 30]),
+    "task": ("step_limit", [20, 30]),
+    "task/members": ("step_limit", [20, 30]),
+    "missions": ("n_tasks", [5, 6]),
+    "budget": ("offered", [8, 12]),
+    "voting": ("reward", ["gain"]),
+}
+
+
+@st.composite
+def divided_settings(draw, problem):
+    """Draw settings with sources and `train_params` among them, and the keys of those that go into the file."""
+    name, values = IN_TRAINING[problem]
+    choices = {f"{table}.{name}": st.sampled_from(values) for table in ("params", "train_params")}
+    choices |= {"params.source": st.just("validation"), "train_params.source": st.just("training")}
+
+    changes = draw(SETTINGS) | draw(st.fixed_dictionaries({}, optional=choices))
+    return changes, {key for key in changes if draw(st.booleans())}
+
+
+@pytest.mark.slow
+@every_problem
+def test_dividing_settings_between_a_file_and_set_changes_nothing_and_loses_none(problem, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_input(problem, "training")
+    write_input(problem, "validation", seed=1)
+
+    @settings(max_examples=60)
+    @given(divided_settings(problem))
+    def holds(division):
+        changes, file_keys = division
+        tables = {"problem": problem, "agent": "two_stage"}
+        for key in file_keys:
+            apply_override(tables, key, changes[key])
+        file = own_inputs.write("mine.toml", [format_toml(tables)])
+
+        config = RunConfig.load(file, {key: changes[key] for key in changes.keys() - file_keys})
+
+        assert replace(config, name="") == replace(RunConfig.load(problem, changes), name="")
+        assert changes.items() <= flatten_tables(config.to_dict()).items()
+
+    holds()
 
 
 @pytest.mark.slow

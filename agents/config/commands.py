@@ -16,9 +16,9 @@ from allocenv.utils.display.shell import command_line
 DEFAULT_OUT = Path("runs")
 
 
-def resume_command(config: RunConfig, run: Path) -> str:
+def resume_command(run: Path) -> str:
     """Return the command that resumes the run in a folder."""
-    return _command(run / CONFIG_FILE, *_out_option(config, run))
+    return _command(run)
 
 
 def train_command(config: RunConfig, run: Path, agent: str | None = None) -> str:

@@ -11,6 +11,7 @@ A file normally changes the built-in config of its problem and agent. Two kinds 
 import os
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
 
 from allocenv.agents.config.catalog import config_names
@@ -23,6 +24,7 @@ from allocenv.agents.config.overrides import (
     to_plain,
     with_full_keys,
 )
+from allocenv.agents.config.paths import validate_paths
 from allocenv.agents.config.resolving import (
     ConfigTables,
     drop_unsuited_rate,
@@ -85,6 +87,17 @@ class ConfigLayers:
             return cls._on_built_in(os.fspath(config), NO_CHANGES, changes)
 
         file = ConfigTables(to_plain(config), "config", "run") if isinstance(config, Mapping) else read_config(config)
+        layers = cls._of_file(file, changes)
+
+        problem, _ = split_form(str(layers.base.tables.get("problem")))
+        if not isinstance(config, Mapping) and _are_known(problem, str(layers.base.tables.get("agent"))):
+            entries = as_entries(file.tables) if layers.stands_alone else layers.file.entries
+            in_force = {key: value for key, value in entries.items() if key not in layers.overrides.entries}
+            validate_paths(in_force, Path(config), PROBLEMS.find(problem))
+        return layers
+
+    @classmethod
+    def _of_file(cls, file: ConfigTables, changes: Layer) -> "ConfigLayers":
         problem, agent = (str(file.tables.get(key)) for key in ("problem", "agent"))
         inherits = read_value(file.tables.get(INHERIT, True), bool, file.source, INHERIT)
         is_known = _are_known(problem, agent)  # otherwise `RunConfig` says what is wrong
@@ -138,10 +151,11 @@ class ConfigLayers:
             own_data = {key.removeprefix(OWN_DATA): value for key, value in entries if key.startswith(OWN_DATA)}
             layers.insert(0, {key: value for key, value in own_data.items() if key.startswith("train_params.")})
 
+        users_keys = self.users_keys
         for layer in layers:
-            # A parameter holds in training too, unless the same layer or a later one gives it another value there.
+            # A parameter holds in training too, unless the user, this layer or a later one gives it a value there.
             for name in list(get_table(tables, "train_params", self.base.source)):
-                if f"params.{name}" in layer:
+                if f"params.{name}" in layer and f"train_params.{name}" not in users_keys:
                     del tables["train_params"][name]
             for dotted_key, value in layer.items():
                 apply_override(tables, dotted_key, to_plain(value))
@@ -151,9 +165,11 @@ class ConfigLayers:
 def _are_known(problem: str, agent: str) -> bool:
     """Return whether a problem and an agent exist. A user's classes are imported to find out."""
     try:
-        return is_agent(agent) and bool(PROBLEMS.find(split_form(problem)[0]) and agent_class(agent))
+        PROBLEMS.find(split_form(problem)[0])
+        agent_class(agent)
     except UserError:
         return False
+    return True
 
 
 def _chosen(layer: Layer, key: str) -> str | None:

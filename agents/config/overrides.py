@@ -96,8 +96,9 @@ def with_full_keys(entries: Mapping[str, Any], tables: Mapping[str, Any], source
             names = [*TOP_LEVEL_KEYS, *known_keys]
             closest = spelt_out(key, names) or closest_name(key, names, cutoff=0.7)  # `n_pms` is no `n_epochs`
             hint = f" (did you mean `{known_keys.get(closest, closest)}`?)" if closest else ""
-            expected = f"a parameter of the problem, TABLE.KEY, or one of {', '.join(sorted(TOP_LEVEL_KEYS))}{hint}"
-            raise ConfigError(source, key, entries[key], expected)
+            problem, _ = split_form(str({**tables, **entries}["problem"]))
+            statement = f"{problem} has no parameter {key}{hint}. `allocenv list {problem}` names those that it has"
+            raise ConfigError.saying(source, statement, field=key)
 
     return {known_keys[key] if key in bare_keys else key: value for key, value in entries.items()}
 

@@ -8,7 +8,7 @@ A form is a problem here too. The configs of `storage/migration` are that file a
 """
 
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import fields
 from typing import Any, NamedTuple
 
@@ -20,7 +20,7 @@ from allocenv.problems.registry import PROBLEMS, REGISTRY, built_in, split_form
 from allocenv.problems.variants import changed_defaults
 from allocenv.utils.code.imports import import_object, is_import_path
 from allocenv.utils.display.log import warn_once
-from allocenv.utils.display.spelling import did_you_mean
+from allocenv.utils.display.spelling import closest_name
 
 DEFAULT_AGENT = "two_stage"
 LENDING_AGENT = "maskable_ppo"  # every built-in problem has a config for it
@@ -52,10 +52,10 @@ def resolve_config(name: str, agent: str | None = None) -> ConfigTables:
         inherited = resolve_config(parent + name.removeprefix(problem), agent)
         return inherited._replace(tables=with_problem(inherited.tables, problem))
 
-    if not is_stored and problem in PROBLEMS and problem not in REGISTRY and named_agent and not is_agent(named_agent):
-        expected = f"one of {', '.join(sorted(AGENTS))}, or module:Class{did_you_mean(named_agent, AGENTS)}"
-        raise ConfigError(name, "agent", named_agent, expected)
-    if is_stored or problem not in PROBLEMS or (named_agent and not is_agent(named_agent)):
+    if not is_stored and problem in PROBLEMS and named_agent and not is_agent(named_agent):
+        configs = [config.partition("/")[2] for config in configs_for_problem(problem) if form == problem]
+        raise ConfigError.saying(name, describe_unknown_agent(named_agent, configs))
+    if is_stored or problem not in PROBLEMS:
         return with_agent(read_config(name), agent)
 
     if agent is not None and not named_agent and _is_own_ppo(agent):
@@ -161,6 +161,13 @@ def tree_config(problem: str) -> str | None:
 def is_agent(name: str) -> bool:
     """Return whether the name is that of a built-in agent, or has the form `module:Class`."""
     return name in AGENTS or is_import_path(name)
+
+
+def describe_unknown_agent(name: str, configs: Sequence[str] = ()) -> str:
+    """Return the sentences that refuse a name, and offer the agents or one of these configs instead."""
+    closest = closest_name(name, [*AGENTS, *configs], cutoff=0.7)  # `sac` is no misspelt `a2c`
+    hint = f" (did you mean `{closest}`?)" if closest else ""
+    return f"there is no algorithm {name}{hint}. Choose from {', '.join(AGENTS)}, or name a module:Class"
 
 
 def _is_own_ppo(agent: str) -> bool:

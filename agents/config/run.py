@@ -36,6 +36,7 @@ from allocenv.agents.config.problem_params import (
 )
 from allocenv.agents.config.resolving import (
     DEFAULT_AGENT,
+    describe_unknown_agent,
     is_agent,
 )
 from allocenv.agents.config.search import SearchRange, read_search
@@ -44,7 +45,7 @@ from allocenv.agents.config.tables import get_table, read_table, read_value, val
 from allocenv.agents.config.toml import format_toml
 from allocenv.agents.config.train import TrainConfig
 from allocenv.agents.files.runs import CONFIG_FILE, without_seed
-from allocenv.agents.registry import AGENTS, agent_class, base_agent
+from allocenv.agents.registry import agent_class, base_agent
 from allocenv.core import Problem
 from allocenv.core.instances.supply import is_users_path, source_entries
 from allocenv.problems.registry import PROBLEMS, form_name, resolve_form, validate_generator_params
@@ -112,8 +113,8 @@ class RunConfig:
         Args:
             config: a TOML file; a built-in config such as `vm/two_stage`; a problem, for its `two_stage` config; or
                 the tables as a dictionary.
-            overrides: values by dotted key. One for [params] applies to training too, in place of the config's entry
-                under [train_params].
+            overrides: values by dotted key. One for [params] applies to training too, in place of a built-in
+                config's entry under [train_params].
             seed: a seed that overrides the config's, and is appended to the run name.
 
         Raises:
@@ -310,9 +311,7 @@ def _read_problem_name(name: str, source: str) -> str:
 def _read_agent_name(value: object, source: str) -> str:
     name = str(value)
     if not is_agent(name):
-        choices = ", ".join(sorted(AGENTS))
-        expected = f"one of {choices}, or an SB3 algorithm as module:Class{did_you_mean(name, AGENTS)}"
-        raise ConfigError(source, "agent", value, expected)
+        raise ConfigError.saying(source, describe_unknown_agent(name), field="agent")
 
     try:
         agent_class(name)

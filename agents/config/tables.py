@@ -44,14 +44,11 @@ def validate_keys(table: Mapping[str, Any], table_class: type[Any], source: str,
     """Raise ConfigError, with a spelling hint, if a key is not an argument of the dataclass."""
     known_keys = sorted(field.name for field in dataclasses.fields(table_class) if field.init)
 
-    for key, value in table.items():
-        if key in known_keys:
-            continue
-
-        choices = ", ".join(known_keys) + did_you_mean(key, known_keys)
-        if table_name:
-            raise ConfigError(source, f"{table_name}.{key}", value, f"a key in [{table_name}] among {choices}")
-        raise ConfigError(source, key, value, f"a key among {choices}")
+    for key in table:
+        if key not in known_keys:
+            dotted_key = f"{table_name}.{key}" if table_name else key
+            statement = f"there is no key {dotted_key}{did_you_mean(key, known_keys)}"
+            raise ConfigError.saying(source, f"{statement}. Choose from {', '.join(known_keys)}", field=dotted_key)
 
 
 def validate_no_lost_none(table: Mapping[str, Any], defaults: Mapping[str, Any], source: str, table_name: str) -> None:

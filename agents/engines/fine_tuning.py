@@ -7,15 +7,16 @@ A config's table [own_data] is its recipe for `--input`: the pretrained agent as
 import os
 from collections.abc import Callable, Collection, Mapping
 from contextlib import closing, suppress
-from dataclasses import replace
+from dataclasses import fields, replace
 from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
 
 from allocenv.agents.base import build_for_acting
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.layers import ConfigLayers
-from allocenv.agents.config.overrides import PARAMS_PREFIX
+from allocenv.agents.config.overrides import PARAMS_PREFIX, format_assignments
 from allocenv.agents.config.resolving import DEFAULT_AGENT, resolve_config, tree_config
+from allocenv.agents.config.stored_code import validate_imports
 from allocenv.agents.config.tables import get_table
 from allocenv.agents.files.model_cards import model_cards, weights_file
 from allocenv.agents.files.sources import find_agent_files
@@ -27,10 +28,10 @@ from allocenv.core import Problem
 from allocenv.core.instances.instance_sets import TEST
 from allocenv.core.instances.own_data import split_files
 from allocenv.core.instances.stored_sets import is_stored_set, member_files, read_index
-from allocenv.core.instances.supply import prefer_paths
+from allocenv.core.instances.supply import is_supplied, prefer_paths, source_entries
 from allocenv.core.problem.graph_variants import why_no_graph
 from allocenv.problems.origins import is_public_recording
-from allocenv.problems.registry import PROBLEMS, built_in, spec_of, split_form
+from allocenv.problems.registry import PROBLEMS, are_related, built_in, spec_of, split_form
 from allocenv.problems.unused_params import validate_params_used
 from allocenv.problems.variants import changed_defaults
 from allocenv.utils.errors import ArgumentError, UserError
@@ -86,13 +87,10 @@ def adapt(layers: ConfigLayers, data: str | None, planners_params: PlannersParam
         given = {name: value for name, value in config.params.items() if PARAMS_PREFIX + name in layers.settings}
         validate_params_used(config.make_validation_problem(), given, TEST)
 
+    adapted = _with_inherited_params(adapted)
     if data is not None:
         adapted = _with_split(adapted, planners_params)
-        adapted = _with_pretrained(_with_suitable_network(adapted))
-
-    adapted = _with_inherited_tuning(adapted)
-    if data is not None:
-        adapted = _with_tuning(adapted)
+        adapted = _with_tuning(_with_pretrained(_with_suitable_network(adapted)))
     return _with_lower_rate(adapted)
 
 
@@ -125,7 +123,8 @@ def _with_split(adapted: Adapted, planners_params: PlannersParams) -> Adapted:
 
     if is_stored_set(data):
         split = split_files(member_files(Path(data)))
-        skipped = {*problem.sampling_params, *problem.generator_params, *config.params}
+        own_params = adapted._replace(layers=replace(adapted.layers, recipe={})).config.params  # not the inherited
+        skipped = {*problem.sampling_params, *problem.generator_params, *own_params}
         params = {name: value for name, value in read_index(Path(data)).params.items() if name not in skipped}
         note = ""
     else:
@@ -186,27 +185,69 @@ def _fits(pretrained: str, config: RunConfig) -> bool:
     return True
 
 
-def _with_inherited_tuning(adapted: Adapted) -> Adapted:
-    """Keep the settings of the heuristic on top of which `init` was trained."""
+def _with_inherited_params(adapted: Adapted) -> Adapted:
+    """Keep the problem's parameters with which the user has trained `init`, unless the config has others."""
     config = adapted.config
-    names = spec_of(PROBLEMS[config.problem]).own_data.tuned_params
-    if config.init is None or not names:
+    init = config.init or (config.own_data.get("init") if config.input else None)
+    parent = _users_config(init) if init else None
+    if parent is None:
         return adapted
 
-    params = _stored_params(config.init)
-    return adapted.adding({PARAMS_PREFIX + name: params[name] for name in names if name in params})
+    entries = {}
+    for name in _inherited_names(config, parent, adapted.layers.stands_alone):
+        entries[PARAMS_PREFIX + name] = parent.params[name]
+        if name in parent.train_params and f"train_params.{name}" not in adapted.layers.users_keys:
+            entries[f"train_params.{name}"] = parent.train_params[name]
+
+    params = {key.removeprefix(PARAMS_PREFIX): value for key, value in entries.items()}
+    kept = ", ".join(format_assignments(params))
+    adapted = adapted.adding(entries, f"Keeping {kept} from {init}." if entries else "")
+    try:
+        adapted.config.make_validation_problem()
+    except UserError as error:
+        if entries:
+            error.args = (f"{error} {init} passes on {kept}, unless you set other values.",)
+        raise
+    return adapted
 
 
-def _stored_params(agent: str) -> Mapping[str, Any]:
-    """Return the problem's parameters in the config of a run or of exported weights; none for any other agent."""
+def _inherited_names(config: RunConfig, parent: RunConfig, stands_alone: bool) -> list[str]:
+    """Return the parameters of `parent` that apply to a new run. Those that name or read its data do not."""
+    problem_class, parent_class = PROBLEMS[config.problem], PROBLEMS[parent.problem]
+    own_data = spec_of(problem_class).own_data
+    _, form_params = split_form(config.problem_name)
+    if not are_related(parent_class, problem_class) or split_form(parent.problem_name)[1] != form_params:
+        return []
+
+    names = own_data.tuned_params if stands_alone else [field.name for field in fields(problem_class)]
+    left_out = {"source", *own_data.reading_params, *config.params}
+    if problem_class is not parent_class:
+        left_out |= {*changed_defaults(problem_class)}
+    if _has_own_source(config) != _has_own_source(parent):
+        left_out |= {*problem_class.sampling_params}
+    if is_supplied(config.params.get("source")):
+        left_out |= {*problem_class.generator_params}
+    return [name for name in names if name in parent.params and name not in left_out]
+
+
+def _has_own_source(config: RunConfig) -> bool:
+    """Return whether a config names data of the user's, which need not exist any more."""
+    names = source_entries(config.params.get("source"))
+    return any(name not in PROBLEMS[config.problem].built_in_sources for name in names)
+
+
+def _users_config(agent: str) -> RunConfig | None:
+    """Return the config of a run or of exported weights; None for a pretrained agent, or any other."""
     files = find_agent_files(agent)
-    if files is None or files.kind == "sb3":
-        return {}
+    if files is None or files.kind == "sb3" or agent in model_cards():
+        return None
     if files.kind == "run":
-        return RunConfig.of_run(files.path).params
+        return RunConfig.of_run(files.path)
 
     _, card = read_exported(files.path)
-    return get_table(get_table(card, "config", agent), "params", agent)
+    tables = get_table(card, "config", agent)
+    validate_imports(tables, files.path.with_suffix(".json"))
+    return RunConfig.from_dict(tables, agent) if tables else None
 
 
 def _with_tuning(adapted: Adapted) -> Adapted:

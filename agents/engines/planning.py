@@ -11,7 +11,9 @@ from typing import Any, NamedTuple
 from stable_baselines3.common.type_aliases import MaybeCallback
 
 from allocenv.agents.config import ConfigError, RunConfig
+from allocenv.agents.config.commands import DEFAULT_OUT
 from allocenv.agents.config.layers import ConfigLayers
+from allocenv.agents.config.resolving import split_agent
 from allocenv.agents.config.several import configs_named
 from allocenv.agents.config.stored_code import validate_init
 from allocenv.agents.data.overlaps import validate_test_data, warn_of_seen_validation
@@ -21,7 +23,7 @@ from allocenv.agents.engines.fine_tuning import Adapted, PlannersParams, adapt
 from allocenv.agents.engines.rivals import Rivals, run_labels
 from allocenv.agents.engines.trainings import Training
 from allocenv.agents.files.checkpoint import Checkpoints, step_of
-from allocenv.agents.files.runs import CHECKPOINTS_FOLDER
+from allocenv.agents.files.runs import CHECKPOINTS_FOLDER, CONFIG_FILE, is_run
 from allocenv.agents.files.sources import find_agent_files
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.nn.threads import one_thread
@@ -33,6 +35,7 @@ from allocenv.agents.training.reward_scale import with_reward_scale
 from allocenv.agents.training.saver import load_resumable
 from allocenv.agents.training.shared_folder import describe_validation
 from allocenv.agents.training.validation import with_params_that_fit
+from allocenv.problems.registry import built_in_names
 from allocenv.utils.display.console import print_lines, report_console
 from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import ArgumentError, UserError
@@ -49,14 +52,19 @@ class TrainOptions:
     planners_params: PlannersParams = lambda name, problem, given: {}
     widen: int = 1
     processes: int | None = None
-    out: Path = Path("runs")
+    out: Path = DEFAULT_OUT
     resume: bool = True
     progress: bool = True
     callback: MaybeCallback = None
+    named_runs: Mapping[Path, Path] = field(default_factory=dict)  # the folder of each RUN, by its usual place
+
+    def folder(self, config: RunConfig) -> Path:
+        """Return the folder of a config's run."""
+        return self.named_runs.get(config.folder(""), config.folder(self.out))
 
     def resumes(self, config: RunConfig) -> bool:
         """Return whether the config's run goes on from a checkpoint."""
-        return self.resume and run_dir.has_checkpoints(config.folder(self.out))
+        return self.resume and run_dir.has_checkpoints(self.folder(config))
 
 
 class _PlannedRun(NamedTuple):
@@ -71,6 +79,7 @@ def plan_trainings(configs: Any, options: TrainOptions) -> list[Training]:
         UserError: an option does not fit one of them, a problem is faulty, or a run in `out` cannot be resumed.
     """
     with one_thread(), preserve_rng_state():
+        configs, options = _with_named_runs(configs, options)
         sources = _sources(configs, options)
 
         # All configs are read before the first is tried, since that may have to compile.
@@ -96,12 +105,29 @@ def plan_trainings(configs: Any, options: TrainOptions) -> list[Training]:
     return trainings
 
 
-def _sources(configs: Any, options: TrainOptions) -> list[Any]:
-    """Return a config for each problem and agent, as `RunConfig.load` takes it."""
+def _with_named_runs(configs: Any, options: TrainOptions) -> tuple[list[Any], TrainOptions]:
+    """Return the configs as a list, in which a run's own file stands for its folder. It continues where it lies."""
     given = list(configs) if isinstance(configs, list | tuple) else [configs]
     if not given or not all(isinstance(config, str | os.PathLike | Mapping) for config in given):
         raise UserError(f"config: expected a name such as 'vm' or 'module:Class', or a list of them; got {configs!r}.")
 
+    named_runs = {}
+    for index, config in enumerate(given):
+        if isinstance(config, Mapping) or split_agent(os.fspath(config))[0] in built_in_names():
+            continue
+        if is_run(run := Path(config).expanduser()):
+            stored = RunConfig.of_run(run)
+            named_runs[stored.folder("")] = run
+            given[index] = run / CONFIG_FILE
+
+            is_renamed = "name" in options.overrides or options.seed is not None or options.seeds is not None
+            if not is_renamed and options.out != DEFAULT_OUT and stored.folder(options.out).resolve() != run.resolve():
+                raise ArgumentError(f"`out`: {run} continues in its own folder. To train it elsewhere, copy it there.")
+    return given, replace(options, named_runs=named_runs)
+
+
+def _sources(given: Sequence[Any], options: TrainOptions) -> list[Any]:
+    """Return a config for each problem and agent, as `RunConfig.load` takes it."""
     needs_ppo = options.callback is not None or options.widen > 1
     settings = {**options.overrides, **({} if options.input is None else {"params.source": options.input})}
     return [source for config in given for source in configs_named(config, settings, needs_ppo)]
@@ -135,11 +161,11 @@ def _configs_by_seed(source: Any, adapted: Adapted, options: TrainOptions) -> li
 
 
 def _validate_together(configs: Sequence[RunConfig], options: TrainOptions) -> None:
-    ((folder, n_runs),) = Counter(config.folder(options.out) for config in configs).most_common(1)
+    ((folder, n_runs),) = Counter(options.folder(config) for config in configs).most_common(1)
     if n_runs > 1:
         raise UserError(f"{folder}: expected runs of different names. Name each agent once, and set no `name`.")
 
-    folders = {config.folder(options.out).resolve() for config in configs}
+    folders = {options.folder(config).resolve() for config in configs}
     for config in configs:
         files = find_agent_files(config.init) if config.init else None
         if files is not None and not folders.isdisjoint([files.path.resolve(), *files.path.resolve().parents]):
@@ -168,7 +194,7 @@ def _checked_runs(by_seed: Sequence[RunConfig], held_out: str, options: TrainOpt
     warn_of_seen_validation(fitted, checked.data)
 
     for config in configs:
-        folder = config.folder(options.out)
+        folder = options.folder(config)
         as_stored = with_reward_scale(config, problem, folder) if options.resumes(config) else config
         run_dir.validate_not_in_use(folder)
         run_dir.validate_folder(folder, as_stored, checked.data, options.resume, _restart_advice(folder, n_runs))
@@ -185,7 +211,7 @@ def _keeping_longer_runs(runs: Sequence[_PlannedRun], options: TrainOptions) -> 
     kept_runs = []
     refusals = {}
     for config, checked in runs:
-        folder = config.folder(options.out)
+        folder = options.folder(config)
         checkpoint = load_resumable(Checkpoints(folder / CHECKPOINTS_FOLDER)).folder if options.resume else None
         steps_done = step_of(checkpoint) if checkpoint else 0
         try:
@@ -216,10 +242,17 @@ def _trainings(runs: Sequence[_PlannedRun], options: TrainOptions) -> list[Train
     is_alone = len(runs) == 1
     trainings = []
     for group in groups.values():
-        rivals = Rivals([run.config for run in group], options.out)
+        rivals = Rivals([run.config for run in group], _problem_folder(group[0].config, options))
         for config, checked in group:
             label = label_by_folder[config.folder()]
+            folder = options.folder(config)
             trainings.append(
-                Training(config, options.out, checked, rivals, label, options.progress, options.callback, is_alone)
+                Training(config, folder, checked, rivals, label, options.progress, options.callback, is_alone)
             )
     return trainings
+
+
+def _problem_folder(config: RunConfig, options: TrainOptions) -> Path:
+    """Return the folder that a run shares with the others of its problem. One that was moved out has only its own."""
+    folder = options.folder(config)
+    return folder.parents[1] if folder.match(config.folder("").as_posix()) else folder

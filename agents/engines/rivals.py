@@ -55,22 +55,21 @@ class Rivals:
 
     Args:
         configs: the configs of these runs.
-        out: the parent folder of all runs.
+        problem_folder: the folder that holds their baselines.
 
     Attributes:
         validation: the instances of the runs' curves.
         baselines: the results on the validation instances, once a training in this process has computed them.
     """
 
-    def __init__(self, configs: Sequence[RunConfig], out: Path) -> None:
+    def __init__(self, configs: Sequence[RunConfig], problem_folder: Path) -> None:
         self.configs = configs
-        self.out = out
-        self.problem_folder = configs[0].folder(out).parents[1]
+        self.problem_folder = problem_folder
         self.validation = Validation.of(configs[0])
         self.baselines: BaselineResults | None = None
 
     def __reduce__(self) -> tuple[type, tuple[object, ...]]:
-        return Rivals, (self.configs, self.out)  # a worker draws the instances again, since they may be large
+        return Rivals, (self.configs, self.problem_folder)  # a worker draws the instances again, as they may be large
 
     @property
     def baselines_folder(self) -> Path:

@@ -1,11 +1,9 @@
 """Running the trainings of one call of `train`. Only this module clears them, stops them and divides the cores."""
 
 import logging
-import os
 import threading
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import ExitStack, closing, nullcontext
-from pathlib import Path
 from typing import NamedTuple
 
 from stable_baselines3.common.utils import get_device
@@ -17,6 +15,7 @@ from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.engines.rivals import TrainedRun
 from allocenv.agents.engines.side_by_side import Ending, train_side_by_side
 from allocenv.agents.engines.trainings import Training
+from allocenv.agents.files.runs import common_folder
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.shared_folder import claim_shared_folder
 from allocenv.agents.training.signals import catch_stop_signals
@@ -120,7 +119,7 @@ def _validate_use_for_ray(trainings: Sequence[Training]) -> None:
 
 def _introduction(trainings: Sequence[Training]) -> Iterator[str]:
     problem_folders = {training.rivals.problem_folder for training in trainings}
-    yield f"To watch the curves: tensorboard --logdir {command_line(Path(os.path.commonpath(list(problem_folders))))}"
+    yield f"To watch the curves: tensorboard --logdir {command_line(common_folder(problem_folders))}"
     yield "Scores are measured on validation instances: 0 = naive baseline, 1 = best heuristic."
 
 
@@ -160,7 +159,7 @@ def _collect(endings: Iterator[Ending], runs: dict[str, TrainedRun], errors: lis
 def _stop_message(trainings: Sequence[Training], n_done: int, resume: bool) -> str:
     first = trainings[0]
     if first.is_alone and run_dir.has_record(first.folder):
-        return f"Stopped: {first.folder}. To resume: {resume_command(first.config, first.folder)}"
+        return f"Stopped: {first.folder}. To resume: {resume_command(first.folder)}"
 
     advice = "The same command resumes them all" + ("" if resume else ", without --no-resume")
     return f"Stopped: {n_done} of {len(trainings)} runs are done. {advice}."

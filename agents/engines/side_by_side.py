@@ -23,6 +23,7 @@ from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.engines.relay import Relay, RunFiles
 from allocenv.agents.engines.rivals import TrainedRun
 from allocenv.agents.engines.trainings import Training
+from allocenv.agents.files.runs import common_folder
 from allocenv.agents.training.signals import StopFile
 from allocenv.problems.registry import PROBLEMS, registrations
 from allocenv.utils.code.trust import is_code_trusted, trust_code
@@ -48,7 +49,7 @@ def train_side_by_side(
 
     After a request to stop, no further one starts, and those that are training write a checkpoint.
     """
-    out = trainings[0].out
+    out = common_folder([training.rivals.problem_folder for training in trainings])
     with writing(out):
         temporary_folder = TemporaryDirectory(prefix=".runs-", dir=out, ignore_cleanup_errors=True)
 

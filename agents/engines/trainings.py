@@ -34,7 +34,7 @@ class Training:
     """A run that `plan_trainings` has checked. It can be sent to a worker. `allocenv.train` describes the options."""
 
     config: RunConfig
-    out: Path
+    folder: Path
     checked: Checked
     rivals: Rivals  # shared by the runs that have the same validation instances
     label: str = ""  # of its progress line; as long as the others of its call
@@ -45,12 +45,7 @@ class Training:
     @property
     def name(self) -> str:
         """The name by which messages tell the run from the others."""
-        return self.folder.relative_to(self.out).as_posix()
-
-    @property
-    def folder(self) -> Path:
-        """The run's folder."""
-        return self.config.folder(self.out)
+        return self.config.folder("").as_posix()
 
     @property
     def shares_out_work(self) -> bool:

@@ -10,9 +10,10 @@ runs/<problem>/~baselines/    the baselines' curves, shared by all runs with the
 runs/<problem>/~evaluations/  the results of `allocenv evaluate`, for each setting and group of agents
 """
 
+import os
 import re
 from collections import Counter, defaultdict
-from collections.abc import Hashable, Sequence
+from collections.abc import Collection, Hashable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -137,3 +138,9 @@ def _number_duplicates(labels: Sequence[str]) -> list[str]:
         is_duplicate = labels.count(label) > 1
         numbered_labels.append(f"{label} [{occurrences[label]}]" if is_duplicate else label)
     return numbered_labels
+
+
+def common_folder(folders: Collection[Path]) -> Path:
+    """Return the deepest folder that holds all of these. It is relative if they all are."""
+    is_mixed = len({folder.is_absolute() for folder in folders}) > 1
+    return Path(os.path.commonpath([folder.absolute() if is_mixed else folder for folder in folders]))

@@ -1,8 +1,8 @@
 """The validation results of a run, and the scores and the choice of a checkpoint that follow from them.
 
 The best of many validations was also lucky, and more training usually helps. So a run stands for its last checkpoint,
-unless the best validation is clearly better than the last one. Fine-tuning does not usually help, and one trace can
-show nothing clearly. So there, a last checkpoint that is behind the starting weights never stands.
+unless the best validation is clearly better: significantly, or by a wide margin, since a few instances can show nothing
+to be significant. Fine-tuning does not usually help, so there the last checkpoint must not be behind the first either.
 """
 
 from dataclasses import dataclass, field
@@ -16,6 +16,7 @@ from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.reporting.statistics import difference_interval
 
 SIGNIFICANCE = 0.05  # at most this often, luck alone makes any earlier validation clearly better than the last
+MAX_LOSS = 0.05  # the last checkpoint may be this far behind the best, as a share of that one's objective
 
 
 @dataclass
@@ -106,7 +107,7 @@ class ValidationHistory:
         return {name: value for name, value in self.evaluations[-1].items() if name not in ("step", "decisions")}
 
     def _may_be_unlucky(self, metrics: MeanMetrics) -> bool:
-        """Return whether the choice of instances can explain that a new validation is behind the best one.
+        """Return whether a new validation is only a little behind the best one, and the instances can explain that.
 
         The test is paired and one-sided, with Bonferroni's correction for the validations from which the best was
         picked. Invalid episodes are never excused, and a mean without its instances' objectives counts as exact.
@@ -118,4 +119,6 @@ class ValidationHistory:
             return False
 
         differences = np.subtract(metrics.objectives, self.best_objectives)
+        if differences.mean() > MAX_LOSS * abs(np.mean(self.best_objectives)):
+            return False
         return difference_interval(differences, tail=SIGNIFICANCE / len(self.evaluations)).low <= 0

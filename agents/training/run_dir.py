@@ -11,8 +11,8 @@ from filelock import FileLock, Timeout
 
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.code import Code, changed_parts, code_of
-from allocenv.agents.config.overrides import flatten_tables
-from allocenv.agents.config.toml import parse_toml, read_toml
+from allocenv.agents.config.overrides import PARAMS_PREFIX, flatten_tables
+from allocenv.agents.config.toml import format_value, parse_toml, read_toml
 from allocenv.agents.data.feature_ranges import FeatureRanges
 from allocenv.agents.data.stored import recorded_data
 from allocenv.agents.data.training_data import DataHistory, RunData
@@ -30,6 +30,7 @@ from allocenv.agents.training.summary import ValidationSummary
 from allocenv.agents.training.validation import OBJECTIVE, Metrics
 from allocenv.core.instances.supply import describe_source
 from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.problems.registry import PROBLEMS
 from allocenv.utils.code.provenance import provenance
 from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.files.checksums import read_verified, with_checksum
@@ -55,7 +56,6 @@ _RUN_FILES = OutputFiles(MANIFEST_FILE, '"sessions"', (CONFIG_FILE, RESULTS_FILE
 
 LOCK_FILE = "train.lock"
 NO_RESUME = "pass --no-resume or resume=False"  # the way to restart a run that is the only one of its call
-_RENAME = "or give this run another name with --set name=NAME"
 
 
 @contextmanager
@@ -153,8 +153,8 @@ def validate_total_steps(folder: Path, config: RunConfig, steps_done: int, resta
 
     # The last iteration may overshoot the total, so an unchanged one is always accepted.
     if RunConfig.of_run(folder).train.total_steps != total_steps:
-        expected = f"at least the {steps_done} steps that this run has taken ({_RENAME}, or {restart})"
-        raise ConfigError(str(folder), "train.total_steps", total_steps, expected)
+        statement = f"this run has already taken {steps_done:,} steps, and you asked for {total_steps:,}"
+        raise ConfigError.saying(str(folder), f"{statement}. {_new_run_advice(restart)}")
 
 
 def write_results(
@@ -261,27 +261,46 @@ def _validate_same_run(folder: Path, config: RunConfig, data: RunData, restart: 
         edited = [name for name in files.keys() & stored_files.keys() if files[name] != stored_files[name]]
         change = f"{min(edited)} has changed" if edited else "the set of its data files has changed"
         statement = f"{change} since this run began, so it cannot be resumed"
-        advice = f"To keep the run, start a new one with --set name=NAME. To replace it, {restart}"
-        raise ConfigError.saying(str(folder), f"{statement}. {advice}")
+        raise ConfigError.saying(str(folder), f"{statement}. {_new_run_advice(restart)}")
 
-    stored_settings = _fixed_settings(RunConfig.of_run(folder).to_dict())
-    settings = _fixed_settings(config.to_dict())
-
-    # --widen changes several settings that the user has never heard of, so the message names the option instead.
-    if config.train.shards != (stored_shards := stored_settings["train.shards"]):
-        expected = f"{stored_shards} as in the run to be resumed ({_RENAME}, or {restart})"
-        raise ConfigError(str(config_file), "train.shards, which --widen sets", config.train.shards, expected)
-
-    key = _first_difference(settings, stored_settings)
-    if key is not None:
-        expected = f"{stored_settings.get(key)!r} as in the run to be resumed ({_RENAME}, or {restart})"
-        raise ConfigError(str(config_file), key, settings.get(key), expected)
+    if change := _describe_change(RunConfig.of_run(folder), config):
+        raise ConfigError.saying(str(folder), f"{change}. {_new_run_advice(restart)}")
 
     edited_parts = changed_parts(recorded_code(folder), code_of(config))
     if edited_parts:
         statement = f"the code of {', '.join(edited_parts)} has changed since this run began, so it cannot be resumed"
-        advice = f"Undo the edit, {_RENAME}, or {restart}. With --init, a new run can start from these weights"
+        advice = f"{_new_run_advice(restart)}. With --init, a new run can start from these weights"
         raise ConfigError.saying(str(folder), f"{statement}. {advice}")
+
+
+def _new_run_advice(restart: str) -> str:
+    return f"To keep the run, start a new one with --set name=NAME. To replace it, {restart}"
+
+
+def _describe_change(stored: RunConfig, config: RunConfig) -> str:
+    """Return a sentence on a setting that a resumed run cannot change; empty if there is none."""
+    old, new = _fixed_settings(stored.to_dict()), _fixed_settings(config.to_dict())
+    keys = sorted(key for key in old.keys() | new.keys() if old.get(key) != new.get(key))
+    if not keys:
+        return ""
+
+    # These change further settings, of which the user may never have heard.
+    causes = [key for cause in ("train.shards", "init", PARAMS_PREFIX) for key in keys if key.startswith(cause)]
+    key = (causes or keys)[0]
+    trained, asked = (_describe_setting(key, settings.get(key), config) for settings in (old, new))
+    remark = ", which --widen sets" if key == "train.shards" else ""
+    return f"this run was trained with {trained}, and you asked for {asked}{remark}"
+
+
+def _describe_setting(key: str, value: object, config: RunConfig) -> str:
+    name = key.removeprefix(PARAMS_PREFIX)
+    if value is not None:
+        return f"{name}={format_value(value)}"
+    if name == key:
+        return f"no {key}"
+
+    default = getattr(PROBLEMS[config.problem], name, None)
+    return f"the default {name}" + ("" if default is None else f"={default}")
 
 
 def recorded_code(folder: Path) -> Code:

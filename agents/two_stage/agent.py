@@ -249,7 +249,7 @@ class TwoStageAgent(OnPolicyAgent):
     @cached_property
     def variant_agents(self) -> tuple["TwoStageAgent", ...]:
         """An agent for each of `ppo_variants`, with its own environments and optimiser, and this agent's network."""
-        tables = self.config.to_dict()
+        tables = self.config.to_dict() | {"params": self.config.params_in_training, "train_params": {}}
         tables["agent_params"]["ppo_variants"] = ()
 
         agents = []

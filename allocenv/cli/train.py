@@ -22,7 +22,8 @@ def train_command(
             help="One or more of these: "
             "a problem such as vm, for its two-stage agent; a config such as vm/vmr2l; a problem with any "
             "agent, such as vm/ppo or vm/dqn; several, such as vm/two_stage,maskable_ppo; "
-            "or a TOML file. Your own module:Class trains both two_stage and cma_es, and names the better.",
+            "a TOML file; or a run, to continue it. "
+            "Your own module:Class trains both two_stage and cma_es, and names the better.",
         ),
     ],
     input: Annotated[

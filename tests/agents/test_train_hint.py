@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.config.commands import resume_command, train_command
+from allocenv.agents.config.commands import train_command
 from allocenv.agents.data.training_data import DataHistory, RunData
 from allocenv.agents.engines.rivals import TrainedRun
 from allocenv.agents.engines.trainings import Training
@@ -123,12 +123,3 @@ def test_the_command_for_the_other_learner_keeps_the_data_the_seed_and_the_folde
     assert run == "my runs/tests.support.machines.Machines/cma_es/mine-seed5"
     expected = RunConfig.load(f"{MACHINES}/cma_es", settings | {"name": "mine"}, seed=5)
     assert RunConfig.load(Path(run, "config.toml")) == expected
-
-
-@pytest.mark.parametrize("problem", ["vm", "storage/migration"])
-@pytest.mark.parametrize("out", ["runs", "elsewhere/my runs"])
-def test_the_command_that_resumes_leads_to_the_same_folder(problem, out, hint_for):
-    _, run = hint_for(problem, "--out", out, "--seed", 3)
-    _, _, config_file, *options = shlex.split(resume_command(RunConfig.load(problem), Path(run)))
-
-    assert RunConfig.load(config_file).folder(*options[1:]) == Path(run)

@@ -87,7 +87,7 @@ def test_an_evaluation_animates_an_episode(cli, tmp_path):
         (("vm", "--against", "nonsense", "--limit", 1), "--against: expected names among "),
         (("vm", "--against", ",", "--limit", 1), "or all; got none"),
         (("vm", "--agent", "nowhere", "--limit", 1), "nowhere: expected a run folder"),
-        (("vm", "--set", "foo=1"), "vm: params.foo: found 1, expected a key in [params] among"),
+        (("vm", "--set", "foo=1"), "vm: there is no key params.foo"),
         (("vm", "--set", "n_pms=many"), "vm: params.n_pms: found 'many', expected a whole number"),
         (("vm", "--set", "params.n_pms=many"), "vm: params.n_pms: found 'many', expected a whole number"),
         (("runs/nowhere",), "runs/nowhere: expected a run, but there is no such folder"),

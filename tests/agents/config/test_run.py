@@ -67,11 +67,11 @@ def test_overrides_are_toml_values_or_else_strings(file):
 @pytest.mark.parametrize(
     ("override", "message"),
     [
-        ("train.learning_rat=1", r"overrides: train.learning_rat: .*did you mean `learning_rate`"),
-        ("agent_params.n_step=1", r"agent_params.n_step: .*did you mean `n_steps`"),
-        ("params.n_pm=1", r"params.n_pm: .*did you mean `n_pms`"),
-        ("sed=1", r"sed: .*did you mean `seed`"),
-        ("agent=pop", r"agent: found 'pop', expected one of .*did you mean `ppo`"),
+        ("train.learning_rat=1", r"overrides: there is no key train.learning_rat .did you mean `learning_rate`"),
+        ("agent_params.n_step=1", r"no key agent_params.n_step .did you mean `n_steps`"),
+        ("params.n_pm=1", r"no key params.n_pm .did you mean `n_pms`"),
+        ("sed=1", r"no parameter sed .did you mean `seed`"),
+        ("agent=pop", r"there is no algorithm pop. Choose from two_stage, maskable_ppo, ppo, "),
         ("problem=vn", r"problem: found 'vn', expected one of .*vm"),
         ("train.n_envs=many", r"train.n_envs: found 'many', expected a whole number"),
         ("train.n_envs=true", r"train.n_envs: found True, expected a whole number"),

@@ -59,9 +59,9 @@ def test_a_written_config_leaves_the_search_out(file, tmp_path):
 @pytest.mark.parametrize(
     ("entry", "message"),
     [
-        ('"train.learning_rat" = {low = 1, high = 2}', r"train.learning_rat: .*did you mean `learning_rate`"),
-        ('"agent_params.n_step" = {low = 1, high = 2}', r"agent_params.n_step: .*did you mean `n_steps`"),
-        ('"params.n_pm" = {low = 1, high = 2}', r"params.n_pm: .*did you mean `n_pms`"),
+        ('"train.learning_rat" = {low = 1, high = 2}', r"no key train.learning_rat .did you mean `learning_rate`"),
+        ('"agent_params.n_step" = {low = 1, high = 2}', r"no key agent_params.n_step .did you mean `n_steps`"),
+        ('"params.n_pm" = {low = 1, high = 2}', r"no key params.n_pm .did you mean `n_pms`"),
         ('"seed" = {low = 1, high = 2}', r"search.seed: .*quoted key such as"),
         ('"trane.n_envs" = {low = 1, high = 2}', r"search.trane.n_envs: .*quoted key such as"),
         ("train.n_envs = {low = 1, high = 2}", r"search.train: .*quoted key such as"),
@@ -72,7 +72,7 @@ def test_a_written_config_leaves_the_search_out(file, tmp_path):
         ('"train.n_envs" = {low = true, high = 2}', r"n_envs.low: found True, expected a .*number"),
         (
             '"train.n_envs" = {low = 1, high = 2, lag = true}',
-            r"n_envs.lag: .*among choices, high, log, low, step .did you mean `log`",
+            r"n_envs.lag .did you mean `log`.*from choices, high, log, low, step",
         ),
         ('"train.n_envs" = {low = 1, high = 8, step = 0}', r"a step above 0"),
         ('"train.n_envs" = {low = 1, high = 8, step = 0.5}', r"a step that is an integer"),

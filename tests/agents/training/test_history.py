@@ -46,6 +46,14 @@ def test_a_slow_decline_is_noticed_although_no_single_step_is_clear():
     assert history_of([*curve, curve[1]]).prefer_last
 
 
+@pytest.mark.parametrize("level", [10.0, -10.0])
+@pytest.mark.parametrize(("losses", "stands"), [([11.0, 0, 0, 0], False), ([2.7], False), ([1.0, 0, 0, 0], True)])
+def test_a_checkpoint_that_is_far_behind_does_not_stand_for_lack_of_significance(level, losses, stands):
+    best = np.full(len(losses), level)
+
+    assert history_of([best, best + losses]).prefer_last == stands
+
+
 @pytest.mark.parametrize("last", [metrics_of([1.0], invalid=1.0), metrics_of([np.nan])])
 def test_a_failed_validation_loses_even_on_one_instance(last):
     history = history_of([[2.0]])
@@ -66,7 +74,7 @@ def test_no_magnitude_of_a_cost_stands_for_an_invalid_episode():
 @pytest.mark.parametrize(
     ("first", "last", "step", "message"),
     [
-        ([1.0], [2.0], 16, "the last checkpoint, since step 0 is not significantly better."),
+        ([1.0], [1.03125], 16, "the last checkpoint, since step 0 is not significantly better."),
         ([1.0], [1.0], 16, ""),  # the last checkpoint needs no explanation
         (DIFFICULTY, DIFFICULTY + NOISE + 1, 0, "of step 0, which is better than the last"),
     ],
@@ -97,7 +105,7 @@ def test_stops_do_not_change_the_choice(decline, chosen_steps, tiny, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("costs", "step"), [([2.0, 2.2, 2.1], 0), ([2.0, 1.8, 2.1], 16), ([2.0, 1.8, 1.9], 32)])
+@pytest.mark.parametrize(("costs", "step"), [([2.0, 2.02, 2.01], 0), ([2.0, 1.98, 2.01], 16), ([2.0, 1.98, 1.99], 32)])
 def test_a_fine_tuning_never_ends_behind_its_start_even_on_one_instance(costs, step, tiny, tmp_path):
     train(tiny(total_steps=16), tmp_path / "start", progress=False)
     config = replace(tiny(total_steps=32, eval_every=16), init=str(tmp_path / "start"))
@@ -111,7 +119,7 @@ def test_a_fine_tuning_never_ends_behind_its_start_even_on_one_instance(costs, s
 def test_nor_does_it_after_a_resume(tiny, tmp_path):
     train(tiny(total_steps=16), tmp_path / "start", progress=False)
 
-    for total_steps, costs in ((16, [2.0, 2.2]), (32, [2.1])):
+    for total_steps, costs in ((16, [2.0, 2.02]), (32, [2.01])):
         config = replace(tiny(total_steps=total_steps, eval_every=16), init=str(tmp_path / "start"))
         train(config, tmp_path / "tuned", progress=False, evaluate_fn=evaluator_of([cost] for cost in costs))
 

@@ -186,7 +186,7 @@ def test_a_run_is_not_resumed_with_another_config(tiny, tmp_path):
     train(tiny(total_steps=16), tmp_path, progress=False)
     other_config = tiny(total_steps=16, learning_rate=1)
 
-    message = r"config.toml: train.learning_rate: found 1.0, expected 0.01 as in the run"
+    message = r"trained with train.learning_rate=0.01, and you asked for train.learning_rate=1.0"
     with pytest.raises(ConfigError, match=message):
         train(other_config, tmp_path, progress=False)
 
