@@ -83,10 +83,11 @@ demo: $(COMPILER_MARK)  ## train briefly on all four problems, and compare the a
 demo-kernels:
 	-@exec $(BIN)/python -m docs.demo.compile_environments >$(VENV)/demo-kernels.log 2>&1
 
+# The last table has the results that `train` prints.
 demo-commands: $(LIBRARY_MARK)
 	@rm -rf out/demo
 	@echo 'Training five agents from scratch, each for well under a minute of CPU time.'
-	$(BIN)/allocenv train $(DEMO_CONFIGS) --out out/demo/runs
+	$(BIN)/allocenv train $(DEMO_CONFIGS) --out out/demo/runs >/dev/null
 	@$(BIN)/python -m docs.demo.finish out/demo
 
 # The tests of the commands reach these too. Their own tests compile many more kernels, and run if ARGS covers them.

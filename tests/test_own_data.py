@@ -311,7 +311,7 @@ def test_a_run_knows_its_input_by_any_path_and_takes_no_other_file_for_it(cli, f
     status, out, _ = cli("train", "storage", "--input", Path("trace.csv").absolute(), "--no-progress", *options)
 
     assert status == 0
-    assert re.search(rf"Use .*Finished: {re.escape(os.fspath(run))}", out, re.S)
+    assert re.search(rf"Use .*Saved in {re.escape(os.fspath(run))}", out, re.S)
 
     with open("trace.csv", "a", encoding="utf-8") as trace:
         trace.write(Path("trace.csv").read_text("utf-8").splitlines(keepends=True)[-1])

@@ -40,7 +40,7 @@ class TrainConfig:
         checkpoint_every: steps between checkpoints.
         keep_checkpoints: how many recent checkpoints to keep, besides the best.
         eval_every: steps between evaluations on the validation instances; None for as many as take a tenth of the
-            training's decisions, but at least 10 and at most `N_EVALUATIONS`.
+            training's decisions, but at least 10 and at most `N_EVALUATIONS`, and two more early on.
         n_eval_episodes: the number of validation instances; None for the problem's own, which its configs share.
         figures: whether to draw a validation episode at the start, in the middle and at the end, and the best
             heuristic's.

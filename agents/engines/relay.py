@@ -8,8 +8,9 @@ from typing import NamedTuple
 from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeRemainingColumn
 
 from allocenv.agents.engines.trainings import Training
-from allocenv.agents.training.progress import TIME_LEFT
+from allocenv.agents.training.progress import is_progress_line
 from allocenv.agents.training.run_dir import read_summary
+from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.display.console import can_erase, print_lines, report_console
 from allocenv.utils.display.log import warn_once
 
@@ -54,9 +55,9 @@ class Relay:
 
         self._bars = Progress(
             TextColumn("{task.description}", markup=False),
-            TextColumn(" {task.fields[status]}", markup=False),
             BarColumn(),
             TaskProgressColumn(),
+            TextColumn("{task.fields[status]}", markup=False),
             TimeRemainingColumn(),
             console=self._console,
             auto_refresh=False,  # a thread that changes the number of lines during a print could erase a message
@@ -89,7 +90,7 @@ class Relay:
 
             self._bars.update(self._tasks[index], visible=index not in ended)
             if not self._bars.disable and (done := files.read_progress()) is not None:
-                self._bars.update(self._tasks[index], completed=done, status=read_summary(training.folder) or "")
+                self._bars.update(self._tasks[index], completed=done, status=_result_of(training))
 
             if index in ended:
                 del self._trainings[index]
@@ -97,7 +98,7 @@ class Relay:
         self._bars.refresh()
 
     def _print(self, training: Training, line: str) -> None:
-        is_in_bar = line.startswith(TIME_LEFT) and not self._bars.disable
+        is_in_bar = is_progress_line(line) and not self._bars.disable
         if not line or is_in_bar:
             return
 
@@ -113,3 +114,10 @@ class Relay:
         elif str(training.folder) not in line and not line.startswith(f"{training.label}  "):
             line = f"{training.name} | {line}"
         print_lines(self._console, [line])
+
+
+def _result_of(training: Training) -> str:
+    """Return the latest result of a training on its validation instances; empty before the first."""
+    summary = read_summary(training.folder)
+    label = ObjectiveLabel.of(training.rivals.validation.given_problem)
+    return "" if summary is None else summary.progress_text(label)

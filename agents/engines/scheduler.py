@@ -19,6 +19,7 @@ from allocenv.agents.files.runs import common_folder
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.shared_folder import claim_shared_folder
 from allocenv.agents.training.signals import catch_stop_signals
+from allocenv.agents.training.tensorboard import TENSORBOARD_URL
 from allocenv.utils.display.console import print_lines, report_console
 from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import ArgumentError, one_line
@@ -59,7 +60,7 @@ def run_trainings(
             _clear_folders(trainings)
         for training in trainings:
             claim_shared_folder(training.config, training.rivals.baselines_folder)
-        print_lines(report_console(stderr=True, quiet=not trainings[0].progress), _introduction(trainings))
+        print_lines(report_console(stderr=True, quiet=not trainings[0].progress), [_curves_hint(trainings)])
 
         if division.pool is None:
             endings = _train_in_turn(trainings, division.shares, stop_requested)
@@ -117,10 +118,9 @@ def _validate_use_for_ray(trainings: Sequence[Training]) -> None:
             raise ArgumentError(f"`engine='ray'`: {training.name} would run in this process alone. {advice}.")
 
 
-def _introduction(trainings: Sequence[Training]) -> Iterator[str]:
-    problem_folders = {training.rivals.problem_folder for training in trainings}
-    yield f"To watch the curves: tensorboard --logdir {command_line(common_folder(problem_folders))}"
-    yield "Scores are measured on validation instances: 0 = naive baseline, 1 = best heuristic."
+def _curves_hint(trainings: Sequence[Training]) -> str:
+    folder = common_folder({training.rivals.problem_folder for training in trainings})
+    return f"To watch the curves at {TENSORBOARD_URL} run: tensorboard --logdir {command_line(folder)}"
 
 
 def _clear_folders(trainings: Sequence[Training]) -> None:

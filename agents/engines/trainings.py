@@ -40,7 +40,7 @@ class Training:
     label: str = ""  # of its progress line; as long as the others of its call
     progress: bool = True
     callback: MaybeCallback = None
-    is_alone: bool = True  # whether it is the only one of its call. Several tables would bury the results
+    is_alone: bool = True  # whether it is the only one of its call
 
     @property
     def name(self) -> str:
@@ -71,7 +71,7 @@ class Training:
             set_text("Validating the agent")
             run = self.rivals.trained_run(self.folder)
 
-        print_lines(console, [f"{self.label}  {run.validation}  done"])
+        print_lines(console, [f"{self.label}  done"])
         return run
 
     def _run_with_restarts(
@@ -109,6 +109,7 @@ class Training:
                 callback=self.callback,
                 processes=n_processes,
                 checked=self.checked,
-                has_table=self.is_alone,
+                is_alone=self.is_alone,
+                name=self.label,
                 stop_requested=stop_requested,
             )

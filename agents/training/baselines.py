@@ -41,7 +41,6 @@ KINDS = ("naive", "rule", "learned", "ceiling", "exact")
 EXACT_SECONDS = 1.0  # for all instances together; the other solvers finish their episodes
 LITTLE_ROOM = 0.01
 
-NO_NAIVE_PLANS = "the naive baseline, which is random play by default, has invalid plans"
 BOUND = "bound"  # the baseline that is not a solver
 POLL_SECONDS = 0.01  # how long training waits for the baselines after each iteration
 
@@ -57,7 +56,6 @@ class BaselineResults(NamedTuple):
         rule: the name of the best rule, likewise.
         scale: the scale that these two make; None if one is missing or they are too close.
         left_out: why each of the user's rules that fails the check for leakage is no baseline, in whole sentences.
-        kinds: which of `KINDS` each baseline is, by name. The bound has none.
         room: by how much of its cost the best rule can be beaten at most, if that is proven.
         behaviour: the best rule's means of the other metrics that a validation reports.
     """
@@ -67,7 +65,6 @@ class BaselineResults(NamedTuple):
     rule: str | None = None
     scale: Scale | None = None
     left_out: Sequence[str] = ()
-    kinds: Mapping[str, str] = {}
     room: float = np.inf
     behaviour: Mapping[str, float] = {}
 
@@ -308,11 +305,10 @@ def _choose_baselines(results: Sequence[_InstanceResult], solvers_by_kind: _Solv
         for name, objective in objectives.items():
             metrics[name][SCORE] = scale.score(objective)
 
-    kinds = {name: kind for kind, name in name_by_kind.items()}
     optimum = objectives[name_by_kind["exact"]] if "exact" in name_by_kind else mean_bound
     room = _room(objectives, rule, optimum)
     behaviour = means_by_name(result["behaviour"][rule] for result in results) if rule else {}
-    return BaselineResults(metrics, naive, rule, scale, kinds=kinds, room=room, behaviour=behaviour)
+    return BaselineResults(metrics, naive, rule, scale, room=room, behaviour=behaviour)
 
 
 def _room(objectives: Mapping[str, float], rule: str | None, optimum: float | None) -> float:

@@ -68,6 +68,7 @@ class ValidationHistory:
         return ValidationSummary(
             origin=origin,
             step=self.last_step if self.prefer_last else self.best_step,
+            last_step=self.last_step,
             first_objective=label.natural(first.cost) if first.is_valid else None,
             objective=label.natural(chosen.cost) if chosen.is_valid else None,
             first_score=self.score(first),

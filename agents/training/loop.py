@@ -74,7 +74,8 @@ def train(
     callback: MaybeCallback = None,
     processes: int = 1,
     checked: Checked | None = None,
-    has_table: bool = True,
+    is_alone: bool = True,
+    name: str | None = None,
     stop_requested: threading.Event | None = None,
 ) -> RunResult:
     """Train the config's agent, or resume its training.
@@ -84,7 +85,7 @@ def train(
     Args:
         config: the training configuration.
         run_folder: the output folder; by default `config.folder()`.
-        progress: whether to show a progress bar and evaluation results.
+        progress: whether to show a progress bar.
         resume: whether to continue from the newest intact checkpoint. If False, an earlier run's files are deleted.
         evaluate_fn: a function that returns a policy's validation metrics, including `objective` (lower is better).
         baselines: each baseline's metrics, to draw in the same charts. If they are slow to compute, pass a function
@@ -98,7 +99,8 @@ def train(
         callback: Stable-Baselines3's callbacks, for an agent that `validate_callback` accepts.
         processes: with more than one, a slow `Validation` runs in a worker while the training goes on.
         checked: the result of the config's `dry_run`, if the caller has done that.
-        has_table: whether `progress` includes the table of baselines and validations.
+        is_alone: whether it is the only run of its call, which then gets more details.
+        name: what the progress bar calls the run; by default its problem.
         stop_requested: the caller's request to stop. With it, the signals are left to the caller.
 
     Raises:
@@ -108,6 +110,7 @@ def train(
         WriteError: a file cannot be written. The same call resumes from the last checkpoint.
     """
     folder = config.folder() if run_folder is None else Path(run_folder)
+    name = name or config.problem_name
     problem = config.make_problem()
     is_resumed = resume and run_dir.has_checkpoints(folder)
 
@@ -134,8 +137,8 @@ def train(
         elif config.train.standardise_features:
             agent.standardise_features()
 
-        progress_bar = TrainingProgress(agent.total_steps, agent.steps_done, enabled=progress)
-        messages = TrainingMessages(folder, label, history, progress_bar, has_table, callable(baselines))
+        progress_bar = TrainingProgress(name, agent.total_steps, agent.steps_done, progress, logs_results=is_alone)
+        messages = TrainingMessages(folder, history, progress_bar, is_alone, callable(baselines))
         drawn_validation = evaluate_fn if config.train.figures and isinstance(evaluate_fn, Validation) else None
         reporter = Reporter(agent, writer, messages, baselines_folder, drawn_validation)
         resources.callback(reporter.close)
@@ -148,8 +151,6 @@ def train(
 
         if agent.is_finished and run_dir.read_baselines(folder):
             baselines = None
-        if evaluate_fn is not None and not agent.is_finished:
-            messages.print_table_header()
         if isinstance(baselines, Mapping):
             baselines = BaselineResults(baselines)
 

@@ -1,96 +1,93 @@
 """Terminal output during training."""
 
 import math
+import re
 import time
 
 from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
 
 from allocenv.agents.base import is_due
-from allocenv.utils.display.console import LINE_SECONDS, report_console
+from allocenv.utils.display.console import LINE_SECONDS, can_erase, report_console
 
-LINES_IN_A_LOG = 10
-SECONDS_BETWEEN_ESTIMATES = 120.0
-TIME_LEFT = "Time left:"
+MAX_LINES_IN_A_LOG = 10
+
+_PROGRESS_LINE = re.compile(r"  \d+% of [\d,]+ steps")
 
 
 class TrainingProgress:
-    """A progress bar with the validation score, the speed and the time left. It is shown inside a `with` block.
+    """A progress bar with the latest result and the time left. It is shown inside a `with` block.
+
+    A log gets a few lines instead: one at the start, and at most one for each tenth of a long training.
 
     Args:
+        label: the run's name.
         total_steps: the number of steps after which training ends.
         steps_done: the number of steps completed before this session.
         enabled: whether to show the bar and messages.
+        logs_results: whether the lines of a log have the latest result too.
     """
 
-    def __init__(self, total_steps: int, steps_done: int, enabled: bool) -> None:
+    def __init__(self, label: str, total_steps: int, steps_done: int, enabled: bool, logs_results: bool) -> None:
         self._console = report_console(stderr=True, quiet=not enabled)
         self._bar = Progress(
             TextColumn("{task.description}", markup=False),
-            TextColumn("{task.fields[result]}", markup=False),
             BarColumn(),
-            TextColumn("{task.completed:,.0f}/{task.total:,.0f}", markup=False),
-            TextColumn("{task.fields[status]}", markup=False),
+            TextColumn("{task.completed:,.0f} steps", markup=False),
+            TextColumn("{task.fields[result]}", markup=False),
             TimeRemainingColumn(),
             console=self._console,
             transient=True,
-            disable=not (enabled and self._console.is_terminal),
+            disable=not (enabled and can_erase(self._console)),
         )
-        self._task = self._bar.add_task("", total=total_steps, completed=steps_done, status="", result="")
+        self._task = self._bar.add_task(label, total=total_steps, completed=steps_done, result="")
+
+        self._label = label
         self._total_steps = total_steps
-        self._printed_step: int | None = None
-        self._first_update: tuple[float, int] | None = None  # its time and step; the work before it may have compiled
-        self._estimate_time: float | None = None
+        self._logs_results = logs_results
+        self._logged_result = ""
+        self._logged_step = steps_done
+        self._logged_time = time.monotonic()
 
     def __enter__(self) -> "TrainingProgress":
         self._bar.start()
+        self._log(self._logged_step)
         return self
 
     def __exit__(self, *exception: object) -> None:
         if not self._bar.disable:  # otherwise, rich would print an empty line
             self._bar.stop()
 
-    def update(self, label: str, step: int, steps_per_second: float) -> None:
-        """Redraw the bar. A log gets an estimate of the time instead, early and then now and then."""
-        self._bar.update(self._task, description=label, completed=step, status=f"{steps_per_second:,.0f} steps/s")
-        if not self._console.is_terminal:
-            self._estimate_if_due(step)
+    def update(self, step: int) -> None:
+        """Show that the training has reached a step."""
+        self._bar.update(self._task, description=self._label, completed=step)
+
+        is_new_part = is_due(self._logged_step, step, math.ceil(self._total_steps / MAX_LINES_IN_A_LOG))
+        if is_new_part and time.monotonic() - self._logged_time >= LINE_SECONDS:
+            self._log(step)
 
     def show_result(self, result: str) -> None:
-        """Let the bar show the run's result on the validation instances."""
+        """Show the run's result on the validation instances from now on."""
         self._bar.update(self._task, result=result)
+        if self._logs_results:
+            self._logged_result = result
 
-    def show_pause(self, label: str) -> None:
+    def show_pause(self, work: str) -> None:
         """Let the bar name the work that the training waits for."""
-        self._bar.update(self._task, description=label, status="")
-
-    def _estimate_if_due(self, step: int) -> None:
-        now = time.monotonic()
-        self._first_update = first_time, first_step = self._first_update or (now, step)
-
-        if self._estimate_time is None:
-            is_estimate_due = now - first_time > LINE_SECONDS or step - first_step > self._total_steps / LINES_IN_A_LOG
-        else:
-            is_estimate_due = now - self._estimate_time > SECONDS_BETWEEN_ESTIMATES
-
-        if is_estimate_due and first_step < step < self._total_steps:
-            self._estimate_time = now
-            seconds = (now - first_time) * (self._total_steps - step) / (step - first_step)
-            duration = f"{seconds / 60:,.0f} minutes" if seconds > 90 else f"{10 * math.ceil(seconds / 10)} seconds"
-            self.print(f"{TIME_LEFT} about {duration}, at step {step:,} of {self._total_steps:,}.")
-
-    @property
-    def shows_every_step(self) -> bool:
-        """Whether `print_step` leaves nothing out."""
-        return self._console.is_terminal
-
-    def print_step(self, step: int, message: str) -> None:
-        """Print a line about a step. Without a terminal, that is the first, the last, and one in each tenth."""
-        interval = math.ceil(self._total_steps / LINES_IN_A_LOG)
-        is_new_part = self._printed_step is None or is_due(self._printed_step, step, interval)
-        if self.shows_every_step or is_new_part or step >= self._total_steps:
-            self._printed_step = step
-            self.print(message)
+        self._bar.update(self._task, description=work)
 
     def print(self, message: str) -> None:
         """Print a permanent line above the bar."""
         self._console.print(message, highlight=False, soft_wrap=True)
+
+    def _log(self, step: int) -> None:
+        self._logged_step = step
+        self._logged_time = time.monotonic()
+
+        if self._bar.disable and step < self._total_steps:
+            progress = f"{100 * step // self._total_steps}% of {self._total_steps:,} steps"
+            self.print(f"{self._label}  {progress}  {self._logged_result}".rstrip())
+
+
+def is_progress_line(line: str) -> bool:
+    """Return whether a line of a training's log only stands in for its bar."""
+    return bool(_PROGRESS_LINE.search(line))

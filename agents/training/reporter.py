@@ -63,18 +63,17 @@ class Reporter:
     def report_iteration(self, steps_per_second: float) -> None:
         """Show the progress, and write what the agent has logged."""
         self._decisions_by_step[self.agent.steps_done] = self.agent.decisions_done
-        self.messages.progress.update(self.agent.config.agent_name, self.agent.steps_done, steps_per_second)
+        self.messages.progress.update(self.agent.steps_done)
         self.writer.record("time", {"steps_per_second": steps_per_second})
         self.writer.flush(self.agent.decisions_done)
 
     def report_evaluation(self, step: int, metrics: MeanMetrics) -> bool:
-        """Store, draw and print the validation of a step. Return whether it is the best so far."""
+        """Store and draw the validation of a step. Return whether it is the best so far."""
         is_first = not self.history.evaluations
         decisions = self._decisions_by_step[step]
         picture = self._draw_agent_if_due(step, metrics)
         is_best = self.history.add(step, decisions, metrics)
 
-        self.messages.print_evaluation(step, metrics, is_best)
         self._record_results()
         self.writer.record_evaluation(metrics)
         if picture is not None:
@@ -187,7 +186,7 @@ class Reporter:
         history = self.history
         summary = self._summary
         run_dir.write_results(self.messages.folder, history, summary, self.writer.setting, self.writer.label)
-        self.messages.progress.show_result(str(summary))
+        self.messages.progress.show_result(summary.progress_text(self.writer.label))
 
         self.writer.record_scores(history.score_by_decisions())
         rank = history.chosen_rank

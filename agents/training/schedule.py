@@ -12,6 +12,8 @@ from allocenv.agents.training.saver import Saver
 from allocenv.agents.training.validation import MeanMetrics
 from allocenv.agents.training.validator import Validator
 
+EARLY_SHARES = (0.25, 0.5)  # of the first interval, in which an agent learns the most, and so is validated too
+
 #: Called after each evaluation with the step, and the cost of the checkpoint that would stand for the run if it ended
 #: there. That is NaN, which pruners ignore, until an evaluation has no invalid episode.
 CostCallback: TypeAlias = Callable[[int, float], None]
@@ -62,9 +64,7 @@ class TrainingSchedule:
     def after_iteration(self, previous_step: int) -> None:
         """Evaluate and save, if that has fallen due since the given step."""
         step = self.agent.steps_done
-        n_evaluations = N_EVALUATIONS if self.validator is None else self.validator.n_evaluations
-        eval_interval = self.settings.eval_interval(self.agent.total_steps, n_evaluations)
-        is_evaluation_due = self.agent.is_finished or is_due(previous_step, step, eval_interval)
+        is_evaluation_due = self.agent.is_finished or self._is_evaluation_due(previous_step, step)
         is_checkpoint_due = self.agent.is_finished or is_due(previous_step, step, self.settings.checkpoint_every)
 
         if is_checkpoint_due and not is_evaluation_due and self._try_to_save_later():
@@ -83,6 +83,13 @@ class TrainingSchedule:
         self._collect_evaluation(wait=True)
         if self.saver.saved_step != self.agent.steps_done:
             self._save(is_best=False)
+
+    def _is_evaluation_due(self, previous_step: int, step: int) -> bool:
+        n_evaluations = N_EVALUATIONS if self.validator is None else self.validator.n_evaluations
+        interval = self.settings.eval_interval(self.agent.total_steps, n_evaluations)
+
+        early_steps = [] if self.settings.eval_every else [share * interval for share in EARLY_SHARES]
+        return is_due(previous_step, step, interval) or any(previous_step < early <= step for early in early_steps)
 
     def _evaluate(self) -> bool:
         """Evaluate the agent now, and return whether it is the best so far."""

@@ -16,6 +16,7 @@ class ValidationSummary:
     Attributes:
         origin: where the instances come from, such as `synthetic data`.
         step: the step of the chosen validation.
+        last_step: that of the latest one.
         first_objective: the mean objective before the training.
         objective: that of the chosen checkpoint.
         first_score: the score before the training: 0 is the naive method, and 1 the best heuristic.
@@ -29,6 +30,7 @@ class ValidationSummary:
 
     origin: str = ""
     step: int = 0
+    last_step: int = 0
     first_objective: float | None = None
     objective: float | None = None
     first_score: float | None = None
@@ -43,7 +45,12 @@ class ValidationSummary:
         """Return the change that the training has made, such as `score -0.60 → 1.06`."""
         if self.first_score is None and self.score is None:
             return f"objective {objective_text(self.first_objective)} → {objective_text(self.objective)}"
-        return f"score {score_text(self.first_score):>5} → {score_text(self.score)}"
+        return f"score {score_text(self.first_score)} → {score_text(self.score)}"
+
+    def progress_text(self, label: ObjectiveLabel) -> str:
+        """Return the same for the terminal, such as `fragment rate 0.690 → 0.083 (heuristic: 0.101)`."""
+        change = f"{label.name} {objective_text(self.first_objective)} → {objective_text(self.objective)}"
+        return change if self.heuristic is None else f"{change} (heuristic: {objective_text(self.heuristic_objective)})"
 
 
 def score_text(score: float | None) -> str:

@@ -6,7 +6,7 @@ from functools import partial
 from inspect import getdoc
 from typing import Any
 
-from rich.table import Table
+from rich.table import Column, Table
 
 from allocenv.agents.config import configs_for_problem, format_assignments
 from allocenv.agents.files.model_cards import model_cards
@@ -24,9 +24,13 @@ from allocenv.wrappers.page import environment_page, feature_lists
 
 def print_overview() -> None:
     """Print the problems, agents, pretrained weights and configs. This imports no problem."""
-    table = Table("problem", "Gymnasium id", "description", title="Problems")
+    table = Table(
+        Column("problem", no_wrap=True), Column("Gymnasium id", no_wrap=True), "description", title="Problems"
+    )
     for name, entry in REGISTRY.items():
-        table.add_row(name, f"allocenv/{entry.env_name}", entry.summary)
+        table.add_row(f"  {name}" if entry.listed_under else name, f"allocenv/{entry.env_name}", entry.summary)
+        for ending, form in entry.forms.items():
+            table.add_row(f"  {name}/{ending}", f"allocenv/{form.env_name}", form.summary)
 
     config_names = [config for problem_name in REGISTRY for config in configs_for_problem(problem_name)]
 
@@ -94,7 +98,7 @@ def _page(name: str) -> str:
 
 def _forms(name: str) -> Mapping[str, Mapping[str, Any]]:
     """Return the parameters of a built-in problem's further environments by their names."""
-    return dict(REGISTRY[name].forms.values()) if name in REGISTRY else {}
+    return {form.env_name: form.params for form in REGISTRY[name].forms.values()} if name in REGISTRY else {}
 
 
 def _describe_scale(heading: str, problem: Problem) -> str:

@@ -1,6 +1,5 @@
 """The command `allocenv train`."""
 
-import os
 from pathlib import Path
 from typing import Annotated
 
@@ -77,9 +76,6 @@ def train_command(
     Several runs, a PPO with --widen, and cma_es use the cores of this machine, or with `--engine ray` those of a
     cluster. The weights do not depend on where they run, and a run may resume elsewhere.
     """
-    if progress:
-        typer.echo("Loading the libraries and checking the settings.")
-
     settings = parse_settings(overrides, columns, file_format)
     if steps is not None:
         settings["train.total_steps"] = steps
@@ -106,41 +102,39 @@ def train_command(
 
     if input is not None and not progress:  # the answer is no part of the progress
         result.print_verdicts(report_console())
-    _print_next_step(result)
+    _print_next_step(result, out)
 
 
-def _print_next_step(result: "allocenv.TrainResult") -> None:
-    """Name the runs of a single problem's best agent, and print the command that evaluates all runs."""
+def _print_next_step(result: "allocenv.TrainResult", out: Path) -> None:
+    """Name the folder of a single problem's best agent, or else that of all runs, and the commands that follow."""
     from allocenv.agents.config.commands import program_words  # `--help` stays fast
+    from allocenv.agents.files.runs import common_folder
 
-    if len(result.problems) == 1:
-        for run in result.runs:
-            if run.config.recipe == result.best.config.recipe:
-                typer.echo(f"Finished: {run.folder}")
-
+    commands: list[list[str | Path]] = []
     testable = []
     for name, of_problem in result.problems.items():
         folders = [run.folder for run in of_problem.runs]
         if name in result.evaluations and (saved := result.evaluations[name].folder):
-            typer.echo(f"Details: {command_line(*program_words(), 'compare', saved.parents[1])}")
+            commands.append(["compare", saved.parents[1]])
         elif reason := of_problem.best.data.why_untestable:
             typer.echo(f"No verdict, since {reason}. Replace {OTHER_DATA} below with your test data.")
-            typer.echo(f"Compare with the baselines: {_evaluate_command(folders)} --instances {OTHER_DATA}")
+            commands.append(["evaluate", *_paths_of(folders, out), "--instances", OTHER_DATA])
         else:
             testable += folders
-
     if testable:
-        is_evaluated = len(result.evaluations) == len(result.problems)
-        purpose = "Save this evaluation for a report" if is_evaluated else "Compare with the baselines"
-        typer.echo(f"{purpose}: {_evaluate_command(testable)}")
+        commands.append(["evaluate", *_paths_of(testable, out)])
+
+    runs = result.runs
+    if len(result.problems) == 1:
+        runs = tuple(run for run in runs if run.config.recipe == result.best.config.recipe)
+
+    next_steps = "\nNext: ".join(command_line(*program_words(), *command) for command in commands)
+    typer.echo(f"Saved in {common_folder([run.folder for run in runs])}. Next: {next_steps}")
 
 
-def _evaluate_command(folders: list[Path]) -> str:
-    """Return the command for these runs. It names their common folder, unless that holds older runs too."""
-    from allocenv.agents.config.commands import program_words  # `--help` stays fast
-    from allocenv.agents.files.runs import find_runs
+def _paths_of(folders: list[Path], out: Path) -> list[Path]:
+    """Return the shortest way to name these runs: `out` or their common folder, unless that holds other runs too."""
+    from allocenv.agents.files.runs import common_folder, find_runs  # `--help` stays fast
 
-    parent = Path(os.path.commonpath(folders))
-    return command_line(
-        *program_words(), "evaluate", *([parent] if set(find_runs(parent)) <= set(folders) else folders)
-    )
+    parents = (parent for parent in (out, common_folder(folders)) if set(find_runs(parent)) == set(folders))
+    return next(([parent] for parent in parents), folders)

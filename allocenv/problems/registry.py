@@ -41,6 +41,7 @@ class Form(NamedTuple):
 
     env_name: str  # the Gymnasium id, without the namespace
     params: Mapping[str, Any]  # the parameters that select it
+    summary: str  # the decision, in one sentence
 
 
 class BuiltInProblem(NamedTuple):
@@ -51,11 +52,12 @@ class BuiltInProblem(NamedTuple):
     env_name: str  # the Gymnasium id, without the namespace
     summary: str  # the decision, in one sentence
     forms: Mapping[str, Form] = {}  # by the part of their name that follows the slash
+    listed_under: str | None = None  # the one of the four main problems to which it belongs
 
     @property
     def environments(self) -> dict[str, Mapping[str, Any]]:
         """The parameters that each of the problem's Gymnasium ids sets, beginning with the default one."""
-        return {self.env_name: {}, **dict(self.forms.values())}
+        return {self.env_name: {}} | {form.env_name: form.params for form in self.forms.values()}
 
 
 REGISTRY = {
@@ -70,20 +72,23 @@ REGISTRY = {
         spec_path="allocenv.problems.storage.spec:SPEC",
         env_name="HybridStorage-v6",
         summary="Choose which data lies on the small, fast device.",
-        forms={"migration": Form("StorageMigration-v5", {"mode": "migration"})},
+        forms={
+            "migration": Form("StorageMigration-v5", {"mode": "migration"}, "Choose what to prefetch in idle time.")
+        },
     ),
     "task": BuiltInProblem(
         class_path="allocenv.problems.task.problem:TaskAllocation",
         spec_path="allocenv.problems.task.spec:SPEC",
         env_name="TaskAllocation-v2",
         summary="Form teams of entities for tasks, and decide when to wait.",
-        forms={"members": Form("TaskMembers-v0", {"action": "member"})},
+        forms={"members": Form("TaskMembers-v0", {"action": "member"}, "Form each team one member at a time.")},
     ),
     "missions": BuiltInProblem(
         class_path="allocenv.problems.missions.problem:Missions",
         spec_path="allocenv.problems.missions.spec:SPEC",
         env_name="MissionScheduling-v4",
         summary="Choose the next task of a mission, and the team that travels there.",
+        listed_under="task",
     ),
     "budget": BuiltInProblem(
         class_path="allocenv.problems.budget.problem:Budget",
@@ -96,6 +101,7 @@ REGISTRY = {
         spec_path="allocenv.problems.voting.spec:SPEC",
         env_name="Voting-v3",
         summary="Choose the questions for which a language model samples another answer.",
+        listed_under="budget",
     ),
 }
 

@@ -128,7 +128,7 @@ def run_cell(algorithm: str, task: str, seeds: Sequence[int], **options: Any) ->
 def dependencies(algorithm: str, task: Task) -> dict[str, str]:
     """Return what a cell's objectives are meant to depend on."""
     entry = REGISTRY[task.problem]
-    forms = [name for name, params in entry.forms.values() if params.items() <= task.params.items()]
+    forms = [form.env_name for form in entry.forms.values() if form.params.items() <= task.params.items()]
     return {
         "task": replace(task, params={}, naive="", rule="").key,
         "training": str(dict(task.params)),  # apart from the task, since older runs still have scores on the same scale

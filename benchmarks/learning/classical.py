@@ -64,7 +64,7 @@ def named_run(name: str, seed: int, folder: Path) -> Path:
         command = [sys.executable, "-m", "allocenv", "train", CASES[name].problem, "--seed", str(seed), "--out", folder]
         write_atomically(output, subprocess.check_output(command, text=True))
 
-    (run,) = re.findall(r"Finished: (.*)", output.read_text())
+    (run,) = re.findall(r"Saved in (.*)\. Next: ", output.read_text())
     return Path(run)
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 import allocenv
 from allocenv.agents.files.runs import find_runs
 from allocenv.agents.training.summary import score_text
+from allocenv.agents.training.tensorboard import TENSORBOARD_URL
 from allocenv.agents.training.validation import OBJECTIVE, Validation
 from allocenv.evaluation.report.compare import compare_folders
 from allocenv.evaluation.report.curves import StoredRun, read_training
@@ -58,7 +59,7 @@ def main(folder: Path) -> None:
             "These runs are short. `pretrained` is the two_stage agent that ships with allocenv.",
             "Full training: allocenv train vm storage task budget",
             f"Report: {report}",
-            f"Curves: tensorboard --logdir {runs_folder}",
+            f"Curves at {TENSORBOARD_URL} with: tensorboard --logdir {runs_folder}",
         ],
     )
 

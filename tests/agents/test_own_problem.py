@@ -86,7 +86,7 @@ def packing():
 def run(succeeds):
     """The folder of a short training run on eight items."""
     out = succeeds("train", PACKING, *SHORT_TRAINING, "--set", "params.n_items=8", "--no-progress")
-    return re.search(r"Finished: (\S+)", out)[1]
+    return re.search(r"Saved in (\S+)\. Next", out)[1]
 
 
 def illegal_policy(batch):
@@ -262,7 +262,7 @@ def test_the_graph_of_the_guide_passes_the_check_and_trains(succeeds):
     allocenv.check_problem(allocenv.make_problem("graph_packing:GraphPacking", n_items=8), episodes=2)
 
     out = succeeds(*command.split(), *SHORT_TRAINING, *EIGHT_ITEMS, "--set", "train.figures=false", "--no-progress")
-    agent = allocenv.load(re.search(r"Finished: (\S+)", out)[1] + "/checkpoints/last")
+    agent = allocenv.load(re.search(r"Saved in (\S+)\. Next", out)[1] + "/checkpoints/last")
     obs, _ = agent.make_env().reset(seed=0)
 
     assert agent.weights["shortcut"].all()  # it starts at zero

@@ -81,7 +81,7 @@ def test_the_command_names_the_better_run_and_processes_change_nothing(cli, monk
     _, out, _ = cli(*command, "--out", "one")
     _, _, err = cli(*command, "--out", "two", "--processes", 2)
 
-    chosen = Path(re.search(r"Finished: (\S+)", out)[1])
+    chosen = Path(re.search(r"Saved in (\S+)\. Next", out)[1])
     assert chosen.name == "cma_es-seed0"  # PPO has had a single update
     assert f"is two/{chosen.relative_to('one').as_posix()}, judged on " in err
     assert re.search(r"cma_es-seed0 +yours .* [+-][\d.]+ ± [\d.]+ +\w+", err)

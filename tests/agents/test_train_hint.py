@@ -11,6 +11,7 @@ from allocenv.agents.config.commands import train_command
 from allocenv.agents.data.training_data import DataHistory, RunData
 from allocenv.agents.engines.rivals import TrainedRun
 from allocenv.agents.engines.trainings import Training
+from allocenv.agents.files.runs import find_runs
 from allocenv.agents.training.preflight import Checked
 from allocenv.agents.training.summary import ValidationSummary
 from allocenv.core.reporting.score import ObjectiveLabel
@@ -21,7 +22,7 @@ from allocenv.problems.storage.readers.write import write_trace
 from tests.support.machines import MACHINES
 from tests.support.paths import DATA
 
-HINT = "Compare with the baselines: allocenv "
+HINT = "Next: allocenv "
 QUICK_EVALUATION = ("--limit", 1, "--against", "random", "--out", "out")
 
 
@@ -30,7 +31,8 @@ def suggested_arguments(train_output):
 
 
 def params_of(run):
-    config = RunConfig.of_run(Path(run))
+    (folder,) = find_runs(Path(run))
+    config = RunConfig.of_run(folder)
     return evaluation_params(config, RunData.plan(config, DataHistory()))
 
 
@@ -41,6 +43,7 @@ def hint_for(succeeds, monkeypatch):
     def write_config(training, engine, stop_requested):
         training.folder.mkdir(parents=True)
         (training.folder / "config.toml").write_text(training.config.to_toml())
+        (training.folder / "checkpoints").mkdir()
         return TrainedRun(
             training.folder,
             training.config,
@@ -71,7 +74,7 @@ def test_the_suggested_command_evaluates_the_run_with_its_parameters(succeeds, t
 
 @pytest.mark.parametrize("agent", ["two_stage", "maskable_ppo"])
 def test_a_recommended_config_is_evaluated_on_the_default_problem(agent, hint_for):
-    assert hint_for(f"vm/{agent}") == ["evaluate", f"runs/vm/{agent}/{agent}-seed0"]
+    assert hint_for(f"vm/{agent}") == ["evaluate", "runs"]
     assert params_of(f"runs/vm/{agent}/{agent}-seed0") == {}
 
 
@@ -86,7 +89,9 @@ def test_a_parameter_that_the_user_sets_is_evaluated_even_if_the_config_trains_w
     assert params_of(run) == {"n_pms": n_pms}
 
 
-def test_several_seeds_are_evaluated_together(hint_for):
+def test_several_seeds_are_evaluated_together_and_without_older_runs(hint_for):
+    hint_for("budget")
+
     assert hint_for("vm", "--seeds", 2) == ["evaluate", "runs/vm/two_stage"]
 
 
@@ -120,6 +125,6 @@ def test_the_command_for_the_other_learner_keeps_the_data_the_seed_and_the_folde
     _, run, *options = hint_for(*arguments)
 
     assert options == ["--instances", "OTHER_DATA"]  # the listed instances have chosen the checkpoint
-    assert run == "my runs/tests.support.machines.Machines/cma_es/mine-seed5"
+    assert run == "my runs"
     expected = RunConfig.load(f"{MACHINES}/cma_es", settings | {"name": "mine"}, seed=5)
-    assert RunConfig.load(Path(run, "config.toml")) == expected
+    assert RunConfig.load(Path(run, "tests.support.machines.Machines/cma_es/mine-seed5/config.toml")) == expected

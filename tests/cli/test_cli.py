@@ -39,6 +39,21 @@ def test_list_names_problems_and_agents(cli):
     assert "two_stage" in out
 
 
+def test_list_shows_four_problems_with_their_variants_indented(succeeds):
+    names = re.findall(r"(?m)^│ ( *\S+) +│ allocenv/", succeeds("list"))
+
+    assert names == [
+        "vm",
+        "storage",
+        "  storage/migration",
+        "task",
+        "  task/members",
+        "  missions",
+        "budget",
+        "  voting",
+    ]
+
+
 def test_data_lists_the_data_sets_and_their_folder(cli, monkeypatch, tmp_path):
     monkeypatch.setenv("ALLOCENV_DATA", str(tmp_path / "nowhere"))
     status, out, _ = cli("data")

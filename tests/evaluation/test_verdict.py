@@ -11,7 +11,7 @@ import pytest
 
 import allocenv
 from allocenv.agents.cma_es.agent import CmaEsAgent
-from allocenv.agents.training.tensorboard import BEST_SCORE_TAG, read_scalars
+from allocenv.agents.training.tensorboard import BEST_OBJECTIVE_TAG, BEST_SCORE_TAG, read_scalars
 from allocenv.core.instances.instance_sets import TEST
 from allocenv.evaluation.inputs.train_results import runs_apart
 from allocenv.utils.hashing import fingerprint
@@ -97,23 +97,22 @@ def test_all_figures_are_those_of_the_chosen_checkpoint_and_not_of_the_last(monk
     assert f" {run.validation.score:.2f} " in succeeds("compare", run.folder)
 
 
-def test_each_training_ends_with_its_score_and_the_seeds_share_a_line(cli):
-    _, _, err = cli("train", f"{SHOP}/cma_es", "--seeds", 2, *BRIEFLY)
+def test_the_seeds_share_a_line_with_their_mean_and_range(cli):
+    _, out, _ = cli("train", f"{SHOP}/cma_es", "--seeds", 2, *BRIEFLY)
 
-    scores = [read_scalars(run, BEST_SCORE_TAG)[-1].value for run in sorted(Path("runs").glob("*/cma_es/*"))]
-    before_second_run = err.partition("cma_es-seed1")[0]
-    assert f"→ {scores[0]:.2f}  done" in before_second_run
-    assert f"→ {np.mean(scores):.2f}  mean of 2 seeds, ranging from {min(scores):.2f} to {max(scores):.2f}" in err
+    costs = [read_scalars(run, BEST_OBJECTIVE_TAG)[-1].value for run in Path("runs").glob("*/cma_es/*")]
+    printed = re.search(r"→ (\S+) .* mean of 2 seeds, from (\S+) to (\S+)", out).groups()
+    assert list(map(float, printed)) == pytest.approx([np.mean(costs), min(costs), max(costs)], rel=1e-3)
 
 
 def test_a_built_in_problem_gets_its_verdict_only_from_evaluate(cli):
     options = ("--steps", 1, "--set", "n_pms=4", "--set", "max_moves=2", "--set", "train.figures=false")
 
-    _, _, err = cli("train", "vm/cma_es", *options)
+    _, out, _ = cli("train", "vm/cma_es", *options)
     results = allocenv.evaluate("runs")
 
-    assert "Validation results before and after training (synthetic data)" in err
-    assert not re.search("(?<!is )better than|worse|undecided", err.partition("Validation results")[2])
+    assert "(heuristic: " in out
+    assert not re.search("better|worse|undecided", out)
     assert sorted(results.kinds.values()) == ["naive", "pretrained", "rule", "rule", "rule", "yours"]
     assert results.kinds["pretrained"] == "pretrained"
     assert len(results.labels) == 100
@@ -182,7 +181,7 @@ def test_a_rule_near_the_optimum_is_named_at_the_start_and_no_more_steps_are_adv
 
     _, _, err = cli("train", "allocenv.examples.tardiness:Tardiness/two_stage", *options)
 
-    assert err.index("is proven to be") < err.index("agent at step 0")
+    assert err.index("is proven to be") < err.index("There is little to gain")
     assert "within 1% of the proven optimum" in err
     assert "more --steps" not in err
     assert "other learner" not in err

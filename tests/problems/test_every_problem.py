@@ -22,7 +22,9 @@ MAX_FEATURE = 10
 
 # Each problem is created once, so that it loads its data only once.
 CASES = {name: problem_class() for name, problem_class in PROBLEMS.items()}
-CASES |= {form: PROBLEMS[name](**params) for name, entry in REGISTRY.items() for form, params in entry.forms.values()}
+CASES |= {
+    form.env_name: PROBLEMS[name](**form.params) for name, entry in REGISTRY.items() for form in entry.forms.values()
+}
 CASES["task by entities"] = PROBLEMS["task"](action="entity")
 
 every_problem = pytest.mark.parametrize("problem", CASES.values(), ids=CASES)

@@ -34,7 +34,7 @@ def train_and_evaluate(agent: str, folder: Path) -> None:
     output = run(f"{training} --steps {TOTAL_STEPS}", folder)
     assert "resumed at step" in output
 
-    suggested_command = output.partition("Compare with the baselines: ")[2].strip()
+    suggested_command = output.partition("Next: ")[2].strip()
     output = run(f"{suggested_command} --against greedy,look_ahead --limit 3 --seconds 0.05 --out {agent}", folder)
     assert f"{agent}-seed0" in output
 

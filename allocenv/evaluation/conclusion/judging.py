@@ -14,6 +14,7 @@ from allocenv.evaluation.conclusion.result import TrainResult
 from allocenv.evaluation.conclusion.text import print_validation
 from allocenv.evaluation.results import Results, ResultsByProblem
 from allocenv.problems.registry import PROBLEMS, built_in
+from allocenv.utils.display.console import report_console
 from allocenv.utils.errors import UserError
 
 _log = logging.getLogger(__name__)
@@ -23,7 +24,7 @@ def conclude(
     runs: Sequence[TrainedRun], evaluate: Callable[..., Results | ResultsByProblem], console: Console
 ) -> TrainResult:
     """Print the runs' validation, evaluate those on a problem or data of the user's, and print their verdicts."""
-    print_validation(console, runs)
+    print_validation(report_console(quiet=console.quiet), runs)  # it is a result, and so goes to standard output
 
     evaluations = {}
     for name, rivals in TrainResult(tuple(runs)).problems.items():

@@ -12,7 +12,7 @@ from allocenv.agents.config.resolving import DEFAULT_AGENT
 from allocenv.agents.config.several import SECOND_LEARNER
 from allocenv.agents.engines.rivals import TrainedRun, best_of, run_labels
 from allocenv.agents.files.runs import without_seed
-from allocenv.agents.training.summary import ValidationSummary, objective_text, score_text
+from allocenv.agents.training.summary import objective_text
 from allocenv.evaluation.analysis.recommendation import INITIAL, TIE_SHARE
 from allocenv.evaluation.analysis.summary import MethodSummary, summarize
 from allocenv.evaluation.conclusion.answer import print_answer
@@ -31,9 +31,7 @@ def print_validation(console: Console, runs: Sequence[TrainedRun]) -> None:
 
     labels = run_labels([replace(seeds[0].config, name=name) for (_, name), seeds in seeds_by_recipe.items()])
     width = max(map(len, labels))
-    origins = " and ".join(sorted({run.validation.origin for run in runs}))
 
-    print_lines(console, [f"Validation results before and after training ({origins}):"])
     for label, seeds in zip(labels, seeds_by_recipe.values(), strict=True):
         print_lines(console, [f"{label:<{width}}  {_validation_text(seeds)}"])
 
@@ -43,8 +41,11 @@ def print_verdict(console: Console, rivals: Sequence[TrainedRun], results: Resul
     best = best_of(rivals)
     print_lines(console, best.description.splitlines())
 
-    if len(rivals) > 1:
-        print_lines(console, [_describe_ranking(rivals)])
+    if len(rivals) > 1 and not _are_tied(rivals):
+        basis = f"{best.n_ranked_on:,} validation instances" if best.n_ranked_on > 1 else "the validation instance"
+        print_lines(
+            console, [f"The best run on {best.config.problem} is {command_line(best.folder)}, judged on {basis}."]
+        )
     if results is None:
         return
 
@@ -56,16 +57,10 @@ def print_verdict(console: Console, rivals: Sequence[TrainedRun], results: Resul
     print_lines(console, _ways_to_improve(rivals, summary_of(best, results)))
 
 
-def _describe_ranking(rivals: Sequence[TrainedRun]) -> str:
-    """Return a sentence that names the best of several runs, unless all of them are within the margin of a tie."""
-    best = best_of(rivals)
-    basis = f"{best.n_ranked_on:,} validation instances" if best.n_ranked_on > 1 else "the validation instance"
-
+def _are_tied(rivals: Sequence[TrainedRun]) -> bool:
     ranks = [run.rank for run in rivals if run.rank is not None]
-    costs = [rank.cost for rank in ranks]
-    if ranks and all(rank.is_valid for rank in ranks) and max(costs) - min(costs) <= TIE_SHARE * abs(min(costs)):
-        return f"The runs on {best.config.problem} are within {TIE_SHARE:.0%} of each other on {basis}."
-    return f"The best run on {best.config.problem} is {command_line(best.folder)}, judged on {basis}."
+    costs = [rank.cost for rank in ranks if rank.is_valid]
+    return len(costs) == len(rivals) and max(costs) - min(costs) <= TIE_SHARE * abs(min(costs))
 
 
 def summary_of(run: TrainedRun, results: Results) -> MethodSummary:
@@ -86,40 +81,22 @@ def _folders_by_row(rivals: Sequence[TrainedRun], results: Results) -> dict[str,
 
 def _validation_text(seeds: Sequence[TrainedRun]) -> str:
     summaries = [run.validation for run in seeds]
-    if len(summaries) > 1:
-        return _mean_and_range(summaries)
+    objectives = [summary.objective for summary in summaries]
+    first_objectives = [summary.first_objective for summary in summaries]
 
-    (summary,) = summaries
-    label = seeds[0].objective
-    remark = label.direction
-    if summary.heuristic is not None:
-        remark = f"{summary.heuristic}: {objective_text(summary.heuristic_objective)}; {remark}"
-
-    if summary.score is None and summary.first_score is None:
-        return (
-            f"{label.name} {objective_text(summary.first_objective)} → {objective_text(summary.objective)} ({remark})"
-        )
-    return f"{summary}  {label.name} {objective_text(summary.objective)} ({remark})"
-
-
-def _mean_and_range(summaries: Sequence[ValidationSummary]) -> str:
-    def mean_of(name: str) -> float | None:
-        values = [getattr(summary, name) for summary in summaries]
-        return None if None in values else fmean(values)
-
-    mean = ValidationSummary(
-        first_objective=mean_of("first_objective"),
-        objective=mean_of("objective"),
-        first_score=mean_of("first_score"),
-        score=mean_of("score"),
-    )
-    text = f"{mean}  mean of {len(summaries)} seeds"
-    if mean.objective is None:
+    mean = replace(summaries[0], first_objective=_mean(first_objectives), objective=_mean(objectives))
+    text = f"{mean.last_step:,} steps  {mean.progress_text(seeds[0].objective)}"
+    if len(seeds) == 1 or mean.objective is None:
         return text
 
-    name, as_text = ("objective", objective_text) if mean.score is None else ("score", score_text)
-    values = [getattr(summary, name) for summary in summaries]
-    return f"{text}, ranging from {as_text(min(values))} to {as_text(max(values))}"
+    lowest, *_, highest = map(objective_text, sorted(value for value in objectives if value is not None))
+    return f"{text}  mean of {len(seeds)} seeds, from {lowest} to {highest}"
+
+
+def _mean(objectives: Sequence[float | None]) -> float | None:
+    """Return the mean of some objectives; None if one of them is invalid."""
+    valid_objectives = [objective for objective in objectives if objective is not None]
+    return fmean(valid_objectives) if len(valid_objectives) == len(objectives) else None
 
 
 def _ways_to_improve(rivals: Sequence[TrainedRun], summary: MethodSummary) -> Iterator[str]:

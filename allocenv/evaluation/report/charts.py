@@ -271,11 +271,13 @@ def _draw_learning_curves(figure: "FigureBase", axes: "Axes", group: CurveGroup,
     if group.scale is not None:
         _add_score_axis(axes, group.scale, label)
 
-    axes.set_xlabel(f"{unit} of training" + (f"; validated on {chart_text(group.origin)}" if group.origin else ""))
+    axes.set_xlabel("training steps" if unit == "decisions" else "minutes of training")
     axes.xaxis.set_major_formatter("{x:,.10g}")
     axes.locator_params(axis="x", nbins=5, integer=unit == "decisions")
     axes.set_ylabel(f"{chart_text(label.name)},\n{label.direction}")
-    figure.legend(frameon=False, fontsize=8, loc="outside lower center", ncols=3)
+
+    origin = f"Validation on {chart_text(group.origin)}" if group.origin else None
+    figure.legend(title=origin, title_fontsize=8, frameon=False, fontsize=8, loc="outside lower center", ncols=3)
 
 
 def _cost_limits(group: CurveGroup) -> tuple[float, float]:

@@ -12,9 +12,7 @@ from allocenv.problems.budget.problem import Budget
 def split(problem: Budget) -> DataSplit:
     """Describe the halves. The problem makes them by itself."""
     n_all, n_training = _count_prompts(problem.source_pools.values()), _count_prompts(problem.training_pools)
-    return DataSplit(
-        f"{n_all - n_training:,} of the {n_all:,} prompts in {problem.source}, chosen by a hash of their ids"
-    )
+    return DataSplit(f"{n_all - n_training:,} of the {n_all:,} prompts in {problem.source}")
 
 
 def training_data(problem: Budget) -> Iterable[Instance | Pool]:

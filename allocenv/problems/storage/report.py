@@ -18,6 +18,7 @@ from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.devices import DEVICES
 from allocenv.problems.storage.simulator.metrics import LATENCY_CURVE, latency_curve
 from allocenv.problems.storage.simulator.simulation import MIN_RELIABLE_REQUESTS
+from allocenv.problems.storage.solvers.online import ONLINE_LEARNERS
 from allocenv.problems.storage.solvers.registry import TUNED_HEAT, linear_weights_for
 
 MAX_LOAD = 1.05  # slightly above 1, to allow for work that is still queued at the end
@@ -82,13 +83,15 @@ def episode_curves(state: BatchState, row: int) -> dict[str, list[float]]:
 def table(problem: Storage, windows: Mapping[str, Window], rows: Sequence[Row]) -> OwnTable:
     """Return storage's table, with notes on what was measured and how far it can be trusted."""
     system = problem.system
+    is_guarded = problem.guard and ONLINE_LEARNERS.keys().isdisjoint(methods_of(rows))  # those have no guard
+
     return OwnTable(
         rows=[_with_decision_time(row, windows[row.instance]) for row in rows],
         columns=_columns(problem),
         caption=(
             f"{system.description}. {system.assumptions} "
             "Relative latency is 1 for a fast device of unlimited size, and excludes the policy's own computing time."
-            + (f" {GUARD_SENTENCE}" if problem.guard else "")
+            + (f" {GUARD_SENTENCE}" if is_guarded else "")
             + (f" {TUNED_SENTENCE}" if problem.heat_settings else "")
         ),
         notes=[

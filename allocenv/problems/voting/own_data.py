@@ -11,7 +11,7 @@ def split(problem: Voting) -> DataSplit:
     """Describe the halves. The problem makes them by itself."""
     n_all, n_training = map(_count_questions, (problem.recordings, problem.training_recordings))
     n_held_out = n_all - n_training
-    return DataSplit(f"{n_held_out:,} of the {n_all:,} questions in {problem.source}, chosen by a hash of their texts")
+    return DataSplit(f"{n_held_out:,} of the {n_all:,} questions in {problem.source}")
 
 
 def training_data(problem: Voting) -> Iterable[Questions | Recording]:

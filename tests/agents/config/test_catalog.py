@@ -1,5 +1,7 @@
 """The built-in configs are found by name from any folder."""
 
+import re
+
 import pytest
 
 from allocenv.agents.config import CONFIG_FOLDER, RunConfig, config_names, configs_for_problem, find_config
@@ -19,6 +21,17 @@ def test_every_built_in_config_loads_by_its_name(problem):
 
         assert (config.problem, config.agent) == (problem, agent)
         assert config.recipe == RunConfig.load(CONFIG_FOLDER / f"{name}.toml").recipe
+
+
+@pytest.mark.parametrize("problem", REGISTRY)
+def test_the_commented_parameters_of_a_config_are_valid(problem, tmp_path):
+    text = find_config(f"{problem}/two_stage").read_text("utf-8")
+    (tmp_path / "mine.toml").write_text(re.sub(r"(?m)^# (\[params\]|\w+ = )", r"\1", text), "utf-8")
+
+    config = RunConfig.load("mine.toml")
+
+    assert len(config.params) >= 2
+    assert config.make_validation_problem().sizes
 
 
 def test_a_file_takes_precedence_over_a_built_in_config(tmp_path):

@@ -74,7 +74,7 @@ def test_no_magnitude_of_a_cost_stands_for_an_invalid_episode():
 @pytest.mark.parametrize(
     ("first", "last", "step", "message"),
     [
-        ([1.0], [1.03125], 16, "the last checkpoint, since step 0 is not significantly better."),
+        ([1.0], [1.03125], 16, ""),
         ([1.0], [1.0], 16, ""),  # the last checkpoint needs no explanation
         (DIFFICULTY, DIFFICULTY + NOISE + 1, 0, "of step 0, which is better than the last"),
     ],
@@ -84,7 +84,7 @@ def test_load_the_messages_and_tensorboard_agree_on_the_choice(first, last, step
 
     assert allocenv.load(tmp_path).checkpoint.step == step
     last_line = capsys.readouterr().err.splitlines()[-1]
-    assert message in last_line if message else last_line.startswith("  agent at step 16")
+    assert message in last_line if message else last_line == "vm  0% of 16 steps"
     assert read_scalars(tmp_path, "summary")[-1].value == np.mean(last if step else first)
     assert allocenv.load(tmp_path / "checkpoints" / "step-0000000000").checkpoint.step == 0
 

@@ -120,13 +120,13 @@ def test_a_built_in_agent_is_found_by_its_name():
 
 
 @pytest.mark.slow
-def test_a_training_has_25_evaluations_unless_its_config_says_otherwise(tiny, tmp_path):
+def test_a_training_has_25_evaluations_and_two_early_ones_unless_its_config_says_otherwise(tiny, tmp_path):
     config = RunConfig.load(tiny().to_dict(), {"agent_params": {"n_steps": 2, "batch_size": 4, "n_epochs": 1}})
-    config = replace(config, train=replace(config.train, eval_every=None, total_steps=4 * 30))
+    config = replace(config, train=replace(config.train, eval_every=None, total_steps=16 * 24))
 
     train(config, tmp_path, progress=False, evaluate_fn=lambda policy: {"objective": 0.5})
 
-    assert len(results_of(tmp_path)["evaluations"]) == 25
+    assert [each["step"] for each in results_of(tmp_path)["evaluations"]] == [0, 4, 8, *range(16, 385, 16)]
 
 
 @pytest.mark.slow

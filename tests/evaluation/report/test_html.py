@@ -164,7 +164,7 @@ def test_a_problem_shows_its_curve_and_the_two_episodes_and_folds_the_rest_away(
 
     assert ">Summary</h2>" in summary
     assert vm.count("<svg") == 1
-    assert "decisions of training" in vm
+    assert "training steps" in vm
     assert re.findall(r'<img alt="(.*?)"', vm) == ["The agent on i0.", "The rule on i0."]
     assert [section.count("<svg") for section in others] == [0] * (len(PROBLEMS) - 1)
 

@@ -61,7 +61,7 @@ def plot_curves(results: BenchmarkScores) -> Figure:
     n_rows = math.ceil(len(results.tasks) / n_columns)
 
     figure = Figure(figsize=(10.5, 1.0 + 2.2 * n_rows), layout="constrained")
-    figure.suptitle("Validation score by thousands of decisions: the mean and the range of the seeds", fontsize=11)
+    figure.suptitle("Validation score by thousands of steps: the mean and the range of the seeds", fontsize=11)
 
     with_curves = [record for record in results.records if record.curve and not record.is_stale]
     lines = {}
