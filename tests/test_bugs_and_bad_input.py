@@ -105,7 +105,7 @@ def test_a_failing_baseline_shows_its_traceback_and_training_goes_on(cli, caplog
         ("train packing.py", "packing.py: this is not valid TOML"),
         ("train vm --set train.n_envs", "--set: expected key=value, such as"),
         ("train vm --set train.n_envs=many", "--set: train.n_envs: found 'many', expected a whole number."),
-        ("train vm --set trian.n_envs=2", "--set: trian: found"),
+        ("train vm --set trian.n_envs=2", "--set: there is no key trian (did you mean `train`?)"),
         ("train vm --set agent=pppo", "--set: there is no algorithm pppo (did you mean `ppo`?)"),
         ("train vm/sac", "vm/sac: there is no algorithm sac. Choose from two_stage, maskable_ppo, ppo, "),
         ("train vm/vmr2", "(did you mean `vmr2l`?)"),

@@ -251,7 +251,7 @@ def test_ctrl_c_finishes_the_iteration_saves_it_and_says_how_to_resume(tiny, tmp
         allocenv.train(tiny().to_dict(), out=tmp_path)
 
     assert read_header(Checkpoints(folder / "checkpoints").find("last")).step == 32
-    assert f"allocenv train {command_line(folder / 'config.toml')}" in str(interrupt.value)
+    assert str(interrupt.value).endswith(f"allocenv train {command_line(folder)}")
     assert signal.getsignal(signal.SIGINT) is original_handler
     assert train(tiny(), folder, progress=False).finished
 
