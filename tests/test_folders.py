@@ -170,7 +170,7 @@ def test_nearly_equal_test_instances_get_a_caution():
     own_inputs.write_day("data/again.json", seed=1, first_work=6)
 
     (caution,) = cautions("missions")
-    assert caution.startswith("Caution: 1 of these 4 instances, such as again.json, share most of their tasks")
+    assert caution.startswith("Caution: 1 of these 4 instances, such as again.json, share many of their tasks")
 
 
 def test_snapshots_of_a_cluster_that_hardly_changes_get_a_caution():

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
 
 from allocenv.agents.acting.agent import Agent
-from allocenv.agents.acting.similarity import near_copies
 from allocenv.agents.config import build_problem
+from allocenv.agents.data.similarity import largest_share, sketch_of
 from allocenv.core import Instance, Problem
 from allocenv.core.instances.instance_sets import (
     SAMPLED_SETS,
@@ -336,13 +336,19 @@ def _parameter_notes(problem_name: str, params: Mapping[str, Any]) -> list[str]:
 def _similarity_cautions(problem: Problem, instances: Sequence[tuple[str, Instance]]) -> list[str]:
     """Return a caution if some instances are nearly equal, since the intervals take them as independent."""
     own_data = spec_of(problem).own_data
-    copies = near_copies([list(own_data.parts(instance)) for _, instance in instances])
+
+    copies = []
+    sketches: list[str] = []
+    for label, instance in instances:
+        parts = list(own_data.parts(instance))
+        if largest_share(parts, sketches) >= own_data.near_copy_share:
+            copies.append(label)
+        sketches.append(sketch_of(parts, own_data.sketch_size))
+
     if not copies:
         return []
-
-    example, _ = instances[copies[0]]
     return [
-        f"Caution: {len(copies)} of these {len(instances)} instances, such as {example}, share most of their "
+        f"Caution: {len(copies)} of these {len(instances)} instances, such as {copies[0]}, share many of their "
         f"{own_data.parts_name} with an earlier one. The intervals take them as independent, and so are too narrow."
     ]
 
