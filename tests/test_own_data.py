@@ -276,7 +276,7 @@ def test_held_out_files_that_nearly_equal_the_training_files_get_a_caution(probl
     [
         ("vm", lambda: write_cluster("clusters/0", [1] * 18)),  # a training file in a subfolder
         ("vm", lambda: write_cluster("clusters/3", [1] * 18)),  # the validation snapshot
-        ("budget", lambda: write("log.csv", Path("log.csv").read_text().replace(",8,8", ",7,8").splitlines())),
+        ("budget", lambda: write("log.csv", [*Path("log.csv").read_text().splitlines(), "new,7,8"])),
     ],
 )
 def test_a_run_does_not_resume_after_its_data_has_changed_and_both_remedies_work(problem, change):
@@ -289,6 +289,31 @@ def test_a_run_does_not_resume_after_its_data_has_changed_and_both_remedies_work
         train(problem, settings, input=data)
     assert train(problem, settings | {"name": "other"}, input=data).best.folder != first.best.folder
     assert train(problem, settings, input=data, resume=False).best.folder == first.best.folder
+
+
+@pytest.mark.slow
+def test_a_log_that_is_overwritten_with_other_outcomes_cannot_replace_its_run():
+    first = train("budget", {"passes": 0.25}, input=write_log())
+    write("log.csv", Path("log.csv").read_text().replace(",8,8", ",7,8").splitlines())
+
+    with pytest.raises(allocenv.UserError, match=r"holds a run on other data.* --set name=NAME"):
+        train("budget", {"passes": 0.25}, input="log.csv", resume=False)
+    assert train("budget", {"passes": 0.25, "name": "other"}, input="log.csv").best.folder != first.best.folder
+
+
+def draw_stored_day(rng):
+    return allocenv.make_problem("missions", source="days").sample_instance(rng)
+
+
+@pytest.mark.slow
+def test_a_later_round_remembers_the_instances_that_a_function_has_repeated():
+    write_days("days", range(2))
+    first = train("missions", {"source": f"{__name__}:draw_stored_day"})
+
+    second = train("missions", input=write_days("later", range(2, 5)), init=first)
+
+    assert warnings_on("missions", second, "days") == {"mine": TRAINED_ON_THESE}
+    assert not warnings_on("missions", second, write_days("new", range(5, 7)))
 
 
 @pytest.mark.slow
@@ -395,10 +420,11 @@ def test_a_question_has_one_key_whichever_file_holds_it():
 
 
 @pytest.mark.parametrize("header", ["uid,correct,n", "uid,n_correct,rollouts"])
-def test_all_commands_take_the_columns_that_an_error_suggests(header, fails, succeeds):
+def test_all_commands_take_the_template_of_columns_that_an_error_gives(header, fails, succeeds):
     log = write_log(header=header)
 
-    columns = fails("train", "budget", "--input", log).partition("--columns ")[2].partition("?")[0].strip("'\"")
+    template = re.search(r"--columns (\S+rollouts=NAME)", fails("train", "budget", "--input", log))[1]
+    columns = template.replace("NAME", "{}").format(*header.split(","))
 
     assert read_history(log, columns).rollouts.sum() == 240
     assert planned("budget", {"columns": columns}, log)[0].init == "budget_two_stage"

@@ -15,11 +15,18 @@ from allocenv.agents.data.feature_ranges import FeatureRanges, merge_ranges
 from allocenv.agents.data.similarity import largest_share, sketch_of
 from allocenv.agents.files.runs import find_runs
 from allocenv.core import Instance, Problem
-from allocenv.core.instances.supply import InstanceList, describe_source, is_users_path, source_entries, source_names
+from allocenv.core.instances.supply import (
+    InstanceFunction,
+    InstanceList,
+    describe_source,
+    is_users_path,
+    source_entries,
+    source_names,
+)
 from allocenv.problems.origins import is_public_recording
 from allocenv.problems.registry import built_in, spec_of
 from allocenv.utils.files.io import visible_entries
-from allocenv.utils.hashing import checksum, fingerprint
+from allocenv.utils.hashing import checksum, fingerprint, has_only_grown
 
 N_TRAINING_INSTANCES = 256  # training instances to resample and compare with the evaluation instances
 
@@ -150,7 +157,7 @@ class RunData:
             files=file_checksums(type(training_problem), map(os.fspath, config.source_paths)),
             test_files=file_checksums(type(training_problem), test),
             content=fingerprint((history.training, history.validation)),
-            history=history | inherited,
+            history=history | _history_of_function(training_problem, config.seed) | inherited,
         )
 
     @property
@@ -172,9 +179,17 @@ class RunData:
             return self.place == other.place
         if sorted(self.files.values()) == sorted(other.files.values()):
             return True
+        if self.split is Split.HALVES and not self._continues(other):  # another model's log has the same prompts
+            return False
 
         training = set(self.history.training.split())
         return self.place == other.place and not (training and training.isdisjoint(other.history.training.split()))
+
+    def _continues(self, earlier: "RunData") -> bool:
+        """Return whether any of the earlier files is still here, with at most further lines."""
+        earlier_checksums = {Path(path).name: file_checksum for path, file_checksum in earlier.files.items()}
+        files = [file for file in map(Path, self.files) if file.name in earlier_checksums]
+        return any(has_only_grown(file, earlier_checksums[file.name]) for file in files)
 
 
 def place_of_data(names: Sequence[str]) -> str:
@@ -218,6 +233,16 @@ def _recorded_sources(problem: Problem) -> tuple[str, ...]:
         for name in source_entries(source)
         if is_users_path(name, problem.built_in_sources) or is_public_recording(problem, name)
     )
+
+
+def _history_of_function(problem: Problem, seed: int) -> DataHistory:
+    """Return the instances of a function that repeats them. A later round might be tested on those."""
+    if not isinstance(problem.instance_supply, InstanceFunction) or problem.instances_share_data:
+        return DataHistory()
+
+    instances = training_instances(problem, seed)
+    has_repeats = len(set(map(fingerprint, instances))) < len(instances)
+    return DataHistory(training=_checksums(problem, instances) if has_repeats else "")
 
 
 def _holds_out_a_part(problem: Problem) -> bool:

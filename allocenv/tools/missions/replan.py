@@ -68,7 +68,7 @@ def replan(
     changes = _describe_changes(planned_tasks, plan)
     if still_absent:
         changes += f"; still absent (see `absent` in {request.plan_path}): {', '.join(map(short_name, still_absent))}"
-    if plan.services and plan.makespan <= request.time:
+    if plan.services and plan.makespan is not None and plan.makespan <= request.time:
         end, now = (mission_time(mission, time) for time in (plan.makespan, request.time))
         return plan, (changes, f"Caution: the plan is finished at {end}, so nothing is left to plan at {now} (--now).")
 

@@ -100,7 +100,7 @@ def test_the_visits_of_steady_prompts_are_averaged(tmp_path):
 
 
 def test_the_budget_is_that_of_the_log_unless_it_is_given(tmp_path):
-    path = write_epochs(tmp_path / "log.csv", np.ones((5, 40), int), n_rollouts=4)
+    path = write_epochs(tmp_path / "log.csv", np.random.default_rng(0).integers(5, size=(5, 40)), n_rollouts=4)
 
     for passes, expected in ((None, 2.5), (1.0, 1.0)):
         problem = Budget(source=path, passes=passes)

@@ -13,6 +13,7 @@ from allocenv.problems.budget.instances.log_rates import Visits, draw_rates, mix
 from allocenv.problems.budget.instances.pool import CORRECT, N_LENGTHS, N_STAGES, WRONG, Pool, as_lengths
 from allocenv.problems.budget.reward import GRPO_GROUP
 from allocenv.utils.display.log import warn_once
+from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.io import FileVersion, missing_file
 from allocenv.utils.files.paths import data_file
@@ -61,7 +62,8 @@ def load_pools(source: str | os.PathLike[str], columns: str | None = None) -> di
 def load_log(name: str, columns: str | None = None) -> SimulatedLog:
     """Return the simulation of a rollout log. Raises InputError if the log is missing or invalid."""
     if not Path(name).exists():
-        raise missing_file(name, f", nor a built-in source ({', '.join((SYNTHETIC, *PUBLISHED_FILES))})")
+        names = (SYNTHETIC, *PUBLISHED_FILES)
+        raise missing_file(name, f", nor a built-in source among {', '.join(names)}{did_you_mean(name, names)}")
     return _simulate_log(FileVersion.of(Path(name)), columns)
 
 

@@ -18,6 +18,7 @@ from allocenv.problems.voting.instances.samples import (
     stack_padded,
 )
 from allocenv.problems.voting.readers.records import FIELDS, SampleRecord, parse_record, read_fields, renamed
+from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.folders import list_data, validate_distinct
 from allocenv.utils.files.graders import GraderCheck
@@ -56,7 +57,8 @@ def load_recordings(source: str | os.PathLike[str], columns: str | None = None) 
     name = os.fspath(source)
     path = data_file(PUBLISHED_FILES[name]) if name in PUBLISHED_FILES else Path(name)
     if not path.exists():
-        raise missing_file(name, f", nor a built-in source ({', '.join((SYNTHETIC, *PUBLISHED_FILES))})")
+        names = (SYNTHETIC, *PUBLISHED_FILES)
+        raise missing_file(name, f", nor a built-in source among {', '.join(names)}{did_you_mean(name, names)}")
 
     return _read_recordings(FileVersion.of(path.absolute()), columns, is_published=name in PUBLISHED_FILES)
 

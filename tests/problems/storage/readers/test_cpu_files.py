@@ -14,9 +14,9 @@ N_REQUESTS = 300
 QUEUED_READ = 1 | 1 << 16
 
 
-def write_recording(prefix, cpus):
+def write_recording(prefix, cpus, seed=0):
     """Write the same requests, with each in the file of one of these CPUs. The other CPUs get empty files."""
-    sectors = 8 * np.random.default_rng(0).integers(200, size=N_REQUESTS)
+    sectors = 8 * np.random.default_rng(seed).integers(200, size=N_REQUESTS)
     contents = dict.fromkeys(range(max(cpus) + 1), b"")
     for index, sector in enumerate(sectors):
         cpu = cpus[index % len(cpus)]
@@ -42,7 +42,7 @@ def test_the_file_of_any_cpu_stands_for_the_whole_recording(named_cpu, tmp_path)
 
 def test_a_folder_has_one_trace_for_each_device(tmp_path):
     write_recording(tmp_path / "sda", [0, 1])
-    write_recording(tmp_path / "sdb", [1, 2])
+    write_recording(tmp_path / "sdb", [1, 2], seed=1)
 
     traces = Storage(source=tmp_path).windows.traces
 
