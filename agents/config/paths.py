@@ -32,7 +32,7 @@ def validate_paths(entries: Mapping[str, Any], file: Path, problem_class: type[P
 
         if not is_found and key in SOURCE_KEYS and not is_user_defined(problem_class):  # theirs may have other names
             hint = "" if Path(name).suffix else did_you_mean(name, problem_class.built_in_sources)
-            statement = f"there is no such file or folder as {os.path.abspath(name)}{hint}"
+            statement = f"{os.path.abspath(name)}: there is no such file or folder{hint}"
             raise ConfigError.saying(str(file), f"{key}: {statement}")
 
 

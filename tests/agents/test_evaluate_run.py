@@ -115,7 +115,7 @@ def test_a_parameter_needs_no_prefix():
     ("arguments", "message"),
     [
         (("train", "vm", "--set", "n_pm=20"), "(did you mean `params.n_pms`?)"),
-        (("train", "task", "--set", "n_pms=10"), "train, train_params."),
+        (("train", "task", "--set", "n_pms=10"), "task has no parameter n_pms. `allocenv list task`"),
         (("train", "vm", "--set", "learning_rate=1"), "(did you mean `train.learning_rate`?)"),
         (("train", "vm", "--set", "lr=1"), "(did you mean `train.learning_rate`?)"),
         (("train", "vm", "--set", "train.lr=1"), "(did you mean `learning_rate`?)"),

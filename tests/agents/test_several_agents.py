@@ -62,7 +62,7 @@ def test_a_users_problem_stands_for_both_learners_unless_a_setting_belongs_to_on
         ([f"{MACHINES}/cma_es,cma_es"], "Name each agent once"),
         (["vm/two_stage,vmr2l", "--set", "name=mine"], "expected runs of different names"),
         (["vm/two_stage,cma_es", "--set", "agent_params.gamma=0.9"], "gamma"),
-        (["vm", "budget", "--set", "n_pms=5"], "budget: --set: n_pms"),
+        (["vm", "budget", "--set", "n_pms=5"], "budget: --set: budget has no parameter n_pms"),
         (["vm", "budget/cma_es", "--widen", 2], "budget/cma_es: cma_es-seed0: shards do not work"),
     ],
 )
@@ -115,7 +115,7 @@ def test_a_longer_run_keeps_its_length_while_the_others_go_on(tmp_path):
     result = train(BOTH[1], 400, tmp_path, ["train.n_eval_episodes=2"], seeds=2)
 
     assert [run.config.train.total_steps for run in result.runs] == [800, 400]
-    with pytest.raises(allocenv.UserError, match="steps that this run has taken"):
+    with pytest.raises(allocenv.UserError, match="this run has already taken"):
         train(BOTH[1], 200, tmp_path, ["train.n_eval_episodes=2"], seeds=2)
 
 
@@ -124,7 +124,7 @@ def test_a_later_run_is_refused_before_an_earlier_one_has_written_anything(tmp_p
     run = train(BOTH[1], 1, tmp_path)
     files = set(tmp_path.rglob("*.*"))
 
-    with pytest.raises(allocenv.UserError, match=r"params\.unit"):
+    with pytest.raises(allocenv.UserError, match="you asked for unit=2"):
         train(MACHINES, 1, tmp_path, ["unit=2.0"])
     with lock_folder(Path(run)), pytest.raises(allocenv.UserError, match="another training"):
         train(MACHINES, 1, tmp_path)

@@ -69,7 +69,7 @@ def test_data_lists_the_data_sets_and_their_folder(cli, monkeypatch, tmp_path):
     [
         (None, "config.toml: there is no such file"),
         ("problem = ", "config.toml: this is not valid TOML"),
-        ('problem = "vm"\nagent = "pop"', "did you mean `ppo`?"),
+        ('problem = "vm"\nagent = "pppo"', "did you mean `ppo`?"),
         ('problem = "vm"\nagent = "ppo"\n[params]\nn_pms = 0', "n_pms from 1 to"),
         ('problem = "vm"\nagent = "ppo"\n[params]\nobjective = "disk:1"', "one of cpu, memory, got 'disk'"),
         ('problem = "vm"\nagent = "ppo"\n[params]\nsource = "nowhere.json"', "nowhere.json: there is no such file"),

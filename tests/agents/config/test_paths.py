@@ -17,7 +17,7 @@ def write_config(path="log.csv", table="params"):
 
 @pytest.mark.parametrize("table", ["params", "train_params"])
 def test_a_missing_file_is_named_with_the_place_where_it_was_looked_for(table):
-    with pytest.raises(ConfigError, match=re.escape(f"no such file or folder as {Path('log.csv').absolute()}")):
+    with pytest.raises(ConfigError, match=re.escape(f"{Path('log.csv').absolute()}: there is no such file")):
         RunConfig.load(write_config(table=table))
 
 
