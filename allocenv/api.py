@@ -71,8 +71,8 @@ def train(
     Args:
         config: a problem name such as `"vm"` (which trains its two-stage agent), a built-in config such as
             `"vm/vmr2l"`, a problem with any agent such as `"vm/dqn"`, several such as
-            `"vm/two_stage,maskable_ppo"`, a TOML file, or the equivalent dictionary. Or a list of any of these.
-            A file or dictionary changes the built-in config of its problem and agent, just as `overrides` do.
+            `"vm/two_stage,maskable_ppo"`, a TOML file, the equivalent dictionary, or a run to continue. Or a list of
+            any of these. A file or dictionary changes the built-in config of its problem and agent, as `overrides` do.
         input: a file or folder of your own data. The pretrained agent is briefly fine-tuned on one part, and evaluated
             on the rest. That evaluation is saved beside the runs. Name any `columns` or `format` among the `overrides`.
         seed: a random seed that overrides the config's (default: 0).
@@ -387,7 +387,7 @@ def benchmark(
         seeds: the number of training runs on each task.
         seed: the first seed.
         overrides: changes to the configs, such as `{"train.learning_rate": 1e-3}`.
-        real: whether to test the agents on real data too, which `allocenv data get` downloads.
+        real: whether to test the agents on public data too, which `allocenv data get` downloads.
         validation: whether to score on validation instances instead of the test sets, in `OUT/validation`. Tune on
             these scores.
         quick: whether to run a smoke test instead: one seed and a fiftieth of each budget, in `OUT/quick`.
@@ -401,8 +401,8 @@ def benchmark(
         address: the Ray cluster's address; by default one is started on this machine.
 
     Raises:
-        UserError: an argument is invalid, real data is missing, or `out` holds results of the same name from other code
-            or settings.
+        UserError: an argument is invalid, public data is missing, or `out` holds results of the same name from other
+            code or settings.
 
     Source: Agarwal et al., "Deep reinforcement learning at the edge of the statistical precipice", NeurIPS 2021.
     """

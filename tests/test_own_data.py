@@ -75,7 +75,7 @@ def test_every_problem_is_fine_tuned_and_judged_on_data_that_it_has_not_seen(pro
     assert result.best.config.init is not None
     assert {"pretrained", *results.rules} <= set(results.methods)
     assert not results.warnings
-    assert not results.validated
+    assert not any(results.exposures.values())
     assert re.search(r"Use .*\d%", repr(result))
     assert (results.folder / "results.json").is_file()
     assert allocenv.evaluate(result, against=[]).fingerprints == results.fingerprints
@@ -157,7 +157,7 @@ def test_init_lowers_the_learning_rate_unless_the_user_has_set_one():
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (("vm", "--input", "nowhere"), "no such file or folder"),
+        (("vm", "--input", "nowhere"), "nowhere: there is no such file in"),
         (("vm", "--input", "clusters", "--set", "n_pms=500"), "n_pms=500 has no effect"),
         (("vm", "--set", "source=clusters", "--set", "n_pms=500"), "n_pms=500 has no effect"),
         (("vm", "--input", "clusters", "--set", "source=pods"), "set no source beside it"),
@@ -245,13 +245,13 @@ def test_validation_files_among_the_training_files_get_a_warning(caplog):
     assert "1 of the 2 validation instances overlap" in caplog.text
 
 
-@pytest.mark.parametrize(
-    ("original", "message"), [(0, "agent is trained on"), (3, "agent is validated on"), (4, "are the same")]
-)
-def test_a_test_file_that_repeats_another_is_refused(original, message, fails):
+@pytest.mark.parametrize("original", [0, 3, 4], ids=["training", "validation", "test"])
+def test_a_test_file_that_repeats_another_is_refused(original, fails):
     shutil.copy(f"{write_days()}/{original}.json", "days/5.json")
 
-    assert message in fails("train", "missions", "--input", "days")
+    assert f"5.json: its data is also in {Path('days', str(original))}.json" in fails(
+        "train", "missions", "--input", "days"
+    )
 
 
 @pytest.mark.slow
@@ -266,8 +266,8 @@ def test_held_out_files_that_nearly_equal_the_training_files_get_a_caution(probl
     similar = train(problem, settings, input=f"{problem}-nights")
     different = train(problem, settings, input=WRITERS[problem](seeds=range(3)))
 
-    assert re.search(r"Caution: 1 of these 1 instances share up to (8|9)\d% of their", repr(similar))
-    assert "share up to" not in repr(different)
+    assert "Caution: 1 of these instances overlap with a training file" in repr(similar)
+    assert "overlap" not in repr(different)
 
 
 @pytest.mark.slow
@@ -276,7 +276,7 @@ def test_held_out_files_that_nearly_equal_the_training_files_get_a_caution(probl
     [
         ("vm", lambda: write_cluster("clusters/0", [1] * 18)),  # a training file in a subfolder
         ("vm", lambda: write_cluster("clusters/3", [1] * 18)),  # the validation snapshot
-        ("budget", lambda: write("log.csv", Path("log.csv").read_text().replace(",8,8", ",7,8").splitlines())),
+        ("budget", lambda: write("log.csv", [*Path("log.csv").read_text().splitlines(), "new,7,8"])),
     ],
 )
 def test_a_run_does_not_resume_after_its_data_has_changed_and_both_remedies_work(problem, change):
@@ -289,6 +289,31 @@ def test_a_run_does_not_resume_after_its_data_has_changed_and_both_remedies_work
         train(problem, settings, input=data)
     assert train(problem, settings | {"name": "other"}, input=data).best.folder != first.best.folder
     assert train(problem, settings, input=data, resume=False).best.folder == first.best.folder
+
+
+@pytest.mark.slow
+def test_a_log_that_is_overwritten_with_other_outcomes_cannot_replace_its_run():
+    first = train("budget", {"passes": 0.25}, input=write_log())
+    write("log.csv", Path("log.csv").read_text().replace(",8,8", ",7,8").splitlines())
+
+    with pytest.raises(allocenv.UserError, match=r"holds a run on other data.* --set name=NAME"):
+        train("budget", {"passes": 0.25}, input="log.csv", resume=False)
+    assert train("budget", {"passes": 0.25, "name": "other"}, input="log.csv").best.folder != first.best.folder
+
+
+def draw_stored_day(rng):
+    return allocenv.make_problem("missions", source="days").sample_instance(rng)
+
+
+@pytest.mark.slow
+def test_a_later_round_remembers_the_instances_that_a_function_has_repeated():
+    write_days("days", range(2))
+    first = train("missions", {"source": f"{__name__}:draw_stored_day"})
+
+    second = train("missions", input=write_days("later", range(2, 5)), init=first)
+
+    assert warnings_on("missions", second, "days") == {"mine": TRAINED_ON_THESE}
+    assert not warnings_on("missions", second, write_days("new", range(5, 7)))
 
 
 @pytest.mark.slow
@@ -311,7 +336,7 @@ def test_a_run_knows_its_input_by_any_path_and_takes_no_other_file_for_it(cli, f
     status, out, _ = cli("train", "storage", "--input", Path("trace.csv").absolute(), "--no-progress", *options)
 
     assert status == 0
-    assert re.search(rf"Use .*Finished: {re.escape(os.fspath(run))}", out, re.S)
+    assert re.search(rf"Use .*Saved in {re.escape(os.fspath(run))}", out, re.S)
 
     with open("trace.csv", "a", encoding="utf-8") as trace:
         trace.write(Path("trace.csv").read_text("utf-8").splitlines(keepends=True)[-1])
@@ -326,7 +351,7 @@ def test_a_run_knows_its_input_by_any_path_and_takes_no_other_file_for_it(cli, f
 def test_a_run_from_the_pretrained_migration_agent_inherits_its_public_traces():
     history = allocenv.load("storage_migration").training_record.data.history
 
-    assert len(history.training) == 4 * 20_000 // BLOCK_REQUESTS
+    assert len(history.training.split()) == 4 * 20_000 // BLOCK_REQUESTS
 
 
 def test_a_column_that_may_hold_lengths_is_named():
@@ -395,10 +420,11 @@ def test_a_question_has_one_key_whichever_file_holds_it():
 
 
 @pytest.mark.parametrize("header", ["uid,correct,n", "uid,n_correct,rollouts"])
-def test_all_commands_take_the_columns_that_an_error_suggests(header, fails, succeeds):
+def test_all_commands_take_the_template_of_columns_that_an_error_gives(header, fails, succeeds):
     log = write_log(header=header)
 
-    columns = fails("train", "budget", "--input", log).partition("--columns ")[2].partition("?")[0].strip("'\"")
+    template = re.search(r"--columns (\S+rollouts=NAME)", fails("train", "budget", "--input", log))[1]
+    columns = template.replace("NAME", "{}").format(*header.split(","))
 
     assert read_history(log, columns).rollouts.sum() == 240
     assert planned("budget", {"columns": columns}, log)[0].init == "budget_two_stage"

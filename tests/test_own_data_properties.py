@@ -7,18 +7,19 @@ import re
 import shutil
 from contextlib import contextmanager
 from dataclasses import replace
-from itertools import product
+from itertools import pairwise, product
 from pathlib import Path
 from tempfile import mkdtemp
 
+import numpy as np
 import pytest
 from hypothesis import HealthCheck, Phase, example, given, settings
 from hypothesis import strategies as st
 
 import allocenv
-from allocenv.agents.config import config_names, find_config, format_assignments
+from allocenv.agents.config import RunConfig, config_names, find_config, format_assignments
 from allocenv.agents.config.layers import ConfigLayers
-from allocenv.agents.config.overrides import apply_override
+from allocenv.agents.config.overrides import apply_override, flatten_tables
 from allocenv.agents.config.toml import format_toml
 from allocenv.agents.engines.fine_tuning import adapt
 from allocenv.agents.loading.export import export_run
@@ -119,6 +120,62 @@ def test_renaming_or_moving_the_data_changes_no_figure(problem, phase, tmp_path)
     has_the_same_figures()
 
 
+def figures_on(problem, source, **params):
+    results = allocenv.evaluate(problem, instances=source, against="naive,rule", limit=2, progress=False, **params)
+    return [row.objective for row in results.rows]
+
+
+@pytest.mark.slow
+@examples(15)
+@given(
+    cuts=st.sets(st.integers(1, 599), min_size=1, max_size=4).map(sorted),
+    file_names=st.lists(names, min_size=5, max_size=5, unique=True),
+    max_requests=st.sampled_from([None, 150, 450]),
+)
+def test_cutting_a_trace_into_files_changes_no_figure(cuts, file_names, max_requests, tmp_path):
+    with in_new_folder(tmp_path):
+        lines = Path(own_inputs.write_trace("whole.csv", n_requests=600)).read_text("utf-8").splitlines()
+        for name, (begin, end) in zip(file_names, pairwise([0, *cuts, len(lines)]), strict=False):
+            own_inputs.write(f"pieces/{name}.csv", lines[begin:end])
+
+        expected = figures_on("storage", "whole.csv", max_requests=max_requests)
+
+        assert figures_on("storage", "pieces", max_requests=max_requests) == expected
+
+
+def write_generations(folder, n_writes, form):
+    """Write a file for each step, as TRL does. The generation i is written at `n_writes[i]` steps in a row."""
+    header = {"responses": "prompt,completion,reward", "rewards": "prompt,reward", "counts": "prompt,correct,rollouts"}
+    for generation, n_steps in enumerate(n_writes):
+        lines = []
+        for prompt, n_correct in enumerate(np.random.default_rng(generation).integers(5, size=16)):
+            name = f"question {generation % 2}.{prompt}"
+            lines += {
+                "responses": [f"{name},answer {generation}.{index},{index < n_correct}" for index in range(4)],
+                "rewards": [f"{name},{index < n_correct}" for index in range(4)],
+                "counts": [f"{name},{n_correct},4"],
+            }[form]
+
+        for step in range(10 * generation, 10 * generation + n_steps):
+            own_inputs.write(f"{folder}/{step}.csv", [f"step,{header[form]}", *(f"{step},{line}" for line in lines)])
+    return folder
+
+
+@pytest.mark.slow
+@examples(10)
+@given(
+    n_writes=st.lists(st.integers(1, 4), min_size=1, max_size=4),
+    form=st.sampled_from(["responses", "rewards", "counts"]),
+)
+def test_repeating_the_generations_of_a_log_changes_no_figure(n_writes, form, tmp_path):
+    with in_new_folder(tmp_path):
+        once = write_generations("once", [1] * len(n_writes), form)
+        repeated = write_generations("repeated", n_writes, form)
+
+        assert figures_on("budget", repeated) == figures_on("budget", once)
+        assert allocenv.plan("budget", repeated).rollouts == allocenv.plan("budget", once).rollouts
+
+
 SETTINGS = st.fixed_dictionaries(
     {},
     optional={
@@ -153,6 +210,54 @@ def test_a_file_a_dictionary_and_set_give_the_same_config(problem, changes, has_
         assert planned(file, {}, data) == planned(tables, {}, data) == expected
         assert (expected.init is not None) == has_input
         assert expected.train.learning_rate == changes.get("train.learning_rate", expected.train.learning_rate)
+
+
+#: For each problem, a parameter to which its built-in config gives another value in training, with two more values
+IN_TRAINING = {
+    "vm": ("max_moves", [2, 3]),
+    "storage": ("warm", [1, 2]),
+    "storage/migration": ("episode", [20, 30]),
+    "task": ("step_limit", [20, 30]),
+    "task/members": ("step_limit", [20, 30]),
+    "missions": ("n_tasks", [5, 6]),
+    "budget": ("offered", [8, 12]),
+    "voting": ("reward", ["gain"]),
+}
+
+
+@st.composite
+def divided_settings(draw, problem):
+    """Draw settings with sources and `train_params` among them, and the keys of those that go into the file."""
+    name, values = IN_TRAINING[problem]
+    choices = {f"{table}.{name}": st.sampled_from(values) for table in ("params", "train_params")}
+    choices |= {"params.source": st.just("validation"), "train_params.source": st.just("training")}
+
+    changes = draw(SETTINGS) | draw(st.fixed_dictionaries({}, optional=choices))
+    return changes, {key for key in changes if draw(st.booleans())}
+
+
+@pytest.mark.slow
+@every_problem
+def test_dividing_settings_between_a_file_and_set_changes_nothing_and_loses_none(problem, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_input(problem, "training")
+    write_input(problem, "validation", seed=1)
+
+    @settings(max_examples=60)
+    @given(divided_settings(problem))
+    def holds(division):
+        changes, file_keys = division
+        tables = {"problem": problem, "agent": "two_stage"}
+        for key in file_keys:
+            apply_override(tables, key, changes[key])
+        file = own_inputs.write("mine.toml", [format_toml(tables)])
+
+        config = RunConfig.load(file, {key: changes[key] for key in changes.keys() - file_keys})
+
+        assert replace(config, name="") == replace(RunConfig.load(problem, changes), name="")
+        assert changes.items() <= flatten_tables(config.to_dict()).items()
+
+    holds()
 
 
 @pytest.mark.slow
@@ -212,7 +317,7 @@ def check_two_rounds(problem, rounds):
     for config in (first.best.config, second.best.config):
         for seen in (config.make_problem(), config.make_validation_problem()):
             results = allocenv.evaluate(second, instances=seen.validation_instances(2), against="naive,rule")
-            assert second.best.folder.name in (*results.warnings, *results.validated)
+            assert not results.is_fair_to(second.best.folder.name)
             assert recommend(results).method is None
 
     on_first_test = allocenv.evaluate(second, instances=first.best.data.test, against="naive,rule", save=True)

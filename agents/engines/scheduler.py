@@ -1,11 +1,9 @@
 """Running the trainings of one call of `train`. Only this module clears them, stops them and divides the cores."""
 
 import logging
-import os
 import threading
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import ExitStack, closing, nullcontext
-from pathlib import Path
 from typing import NamedTuple
 
 from stable_baselines3.common.utils import get_device
@@ -17,9 +15,11 @@ from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.engines.rivals import TrainedRun
 from allocenv.agents.engines.side_by_side import Ending, train_side_by_side
 from allocenv.agents.engines.trainings import Training
+from allocenv.agents.files.runs import common_folder
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.shared_folder import claim_shared_folder
 from allocenv.agents.training.signals import catch_stop_signals
+from allocenv.agents.training.tensorboard import TENSORBOARD_URL
 from allocenv.utils.display.console import print_lines, report_console
 from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import ArgumentError, one_line
@@ -60,7 +60,7 @@ def run_trainings(
             _clear_folders(trainings)
         for training in trainings:
             claim_shared_folder(training.config, training.rivals.baselines_folder)
-        print_lines(report_console(stderr=True, quiet=not trainings[0].progress), _introduction(trainings))
+        print_lines(report_console(stderr=True, quiet=not trainings[0].progress), [_curves_hint(trainings)])
 
         if division.pool is None:
             endings = _train_in_turn(trainings, division.shares, stop_requested)
@@ -118,10 +118,9 @@ def _validate_use_for_ray(trainings: Sequence[Training]) -> None:
             raise ArgumentError(f"`engine='ray'`: {training.name} would run in this process alone. {advice}.")
 
 
-def _introduction(trainings: Sequence[Training]) -> Iterator[str]:
-    problem_folders = {training.rivals.problem_folder for training in trainings}
-    yield f"To watch the curves: tensorboard --logdir {command_line(Path(os.path.commonpath(list(problem_folders))))}"
-    yield "Scores are measured on validation instances: 0 = naive baseline, 1 = best heuristic."
+def _curves_hint(trainings: Sequence[Training]) -> str:
+    folder = common_folder({training.rivals.problem_folder for training in trainings})
+    return f"To watch the curves at {TENSORBOARD_URL} run: tensorboard --logdir {command_line(folder)}"
 
 
 def _clear_folders(trainings: Sequence[Training]) -> None:
@@ -160,7 +159,7 @@ def _collect(endings: Iterator[Ending], runs: dict[str, TrainedRun], errors: lis
 def _stop_message(trainings: Sequence[Training], n_done: int, resume: bool) -> str:
     first = trainings[0]
     if first.is_alone and run_dir.has_record(first.folder):
-        return f"Stopped: {first.folder}. To resume: {resume_command(first.config, first.folder)}"
+        return f"Stopped: {first.folder}. To resume: {resume_command(first.folder)}"
 
     advice = "The same command resumes them all" + ("" if resume else ", without --no-resume")
     return f"Stopped: {n_done} of {len(trainings)} runs are done. {advice}."

@@ -34,23 +34,18 @@ class Training:
     """A run that `plan_trainings` has checked. It can be sent to a worker. `allocenv.train` describes the options."""
 
     config: RunConfig
-    out: Path
+    folder: Path
     checked: Checked
     rivals: Rivals  # shared by the runs that have the same validation instances
     label: str = ""  # of its progress line; as long as the others of its call
     progress: bool = True
     callback: MaybeCallback = None
-    is_alone: bool = True  # whether it is the only one of its call. Several tables would bury the results
+    is_alone: bool = True  # whether it is the only one of its call
 
     @property
     def name(self) -> str:
         """The name by which messages tell the run from the others."""
-        return self.folder.relative_to(self.out).as_posix()
-
-    @property
-    def folder(self) -> Path:
-        """The run's folder."""
-        return self.config.folder(self.out)
+        return self.config.folder("").as_posix()
 
     @property
     def shares_out_work(self) -> bool:
@@ -76,7 +71,7 @@ class Training:
             set_text("Validating the agent")
             run = self.rivals.trained_run(self.folder)
 
-        print_lines(console, [f"{self.label}  {run.validation}  done"])
+        print_lines(console, [f"{self.label}  done"])
         return run
 
     def _run_with_restarts(
@@ -114,6 +109,7 @@ class Training:
                 callback=self.callback,
                 processes=n_processes,
                 checked=self.checked,
-                has_table=self.is_alone,
+                is_alone=self.is_alone,
+                name=self.label,
                 stop_requested=stop_requested,
             )

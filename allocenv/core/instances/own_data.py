@@ -7,8 +7,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from allocenv.core.instances.instance_sets import TEST
-from allocenv.core.instances.supply import expand_folders, prefer_paths
+from allocenv.core.instances.supply import prefer_paths
 from allocenv.core.types import Instance
+from allocenv.utils.files.folders import list_data
 from allocenv.utils.hashing import fingerprint
 
 TEST_SHARE = 1 / 3
@@ -63,9 +64,7 @@ def split_files(files: Sequence[str | Path], built_in_names: Container[str] = ()
 
 def split_folder(problem: Any) -> DataSplit:
     """Divide a source in which each file stands for itself."""
-    pattern = getattr(problem, "file_pattern", "*")
-    patterns = [pattern] if isinstance(pattern, str) else pattern
-    files = [file for file in expand_folders([problem.source]) if any(map(Path(file).match, patterns))]
+    files = list_data([problem.source], patterns=getattr(problem, "file_pattern", "*"))
     return split_files(files, problem.built_in_sources)
 
 
@@ -83,9 +82,11 @@ class OwnData(NamedTuple):
         checksums: (instance) -> a checksum of each piece of data that it may share with others, such as a question.
             A run stores them, so they must not depend on the name of a file.
         reading_params: the parameters that say how files are read. A run does not take them along to a named set.
-        parts: (instance) -> a description of each of its parts, such as a VM with its machine. Two files that have
-            most of them in common are not independent instances.
+        parts: (instance) -> a description of each of its parts, such as a VM with its machine. They must not depend
+            on their place in the file.
         parts_name: what messages call those parts.
+        near_copy_share: an instance is nearly a copy of another if either has this share of its parts in the other.
+        sketch_size: the number of parts that a run stores of each training file; None for all.
         tune: (the problem in training) -> better settings for a heuristic on top of which the agent acts.
         tuned_params: the parameters that `tune` sets. They are among the problem's `interface_params`, so an agent
             keeps its own values, and passes them on to a run that starts from it.
@@ -97,6 +98,8 @@ class OwnData(NamedTuple):
     reading_params: tuple[str, ...] = ()
     parts: Callable[[Any], Iterable[object]] = lambda instance: ()
     parts_name: str = "parts"
+    near_copy_share: float = 0.8
+    sketch_size: int | None = 64
     tune: Callable[[Any], Tuning] = lambda problem: Tuning()
     tuned_params: tuple[str, ...] = ()
 

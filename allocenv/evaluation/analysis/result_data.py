@@ -7,6 +7,7 @@ from typing import Any
 import numpy as np
 from typing_extensions import Self
 
+from allocenv.agents.data.exposure import Exposure
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.core.instances.instance_sets import TEST
 from allocenv.core.instances.origin import GENERATED, SUPPLIED
@@ -45,7 +46,8 @@ class ResultData:
     note: str = ""  # an explanation of these columns
     name_ending: str = ""  # the parameters that tell this setting of the problem from others, such as `-n_pms=20`
     origin: str = ""  # where the instances come from, such as `synthetic data`
-    validated: tuple[str, ...] = ()  # the methods whose checkpoints these instances have chosen; they get no verdict
+    exposures: Mapping[str, Exposure] = field(default_factory=dict)  # method with weights -> its highest exposure
+    data_fault: str = ""  # why these instances cannot decide which method to use, as a clause
     searches: Mapping[str, str] = field(default_factory=dict)  # method -> the agent with which it searches
     has_more: bool = False  # whether a higher limit would give more instances
 
@@ -116,6 +118,10 @@ class ResultData:
     def is_search(self, method: str) -> bool:
         """Return whether a method is meant to go on until its time is up."""
         return self.kinds.get(method) in ANYTIME or method in self.searches
+
+    def is_fair_to(self, method: str) -> bool:
+        """Return whether the instances have neither trained a method nor chosen its checkpoint."""
+        return self.exposures.get(method, Exposure.NONE).is_fair
 
     def n_runs(self, method: str) -> int:
         """Return the number of training runs evaluated for a method."""

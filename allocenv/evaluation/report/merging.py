@@ -100,7 +100,7 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
     kinds = dict(first.results.kinds)
     warnings = dict(first.results.warnings)
     checkpoints = dict(first.results.checkpoints)
-    validated = list(first.results.validated)
+    exposures = dict(first.results.exposures)
     searches = dict(first.results.searches)
     reused = list(first.results.details.get("reused", ()))
 
@@ -116,8 +116,8 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
             warnings[name] = second.results.warnings[method]
         if method in second.results.checkpoints:
             checkpoints[name] = second.results.checkpoints[method]
-        if method in second.results.validated:
-            validated.append(name)
+        if method in second.results.exposures:
+            exposures[name] = second.results.exposures[method]
         if method in second.results.searches:
             searches[name] = second.results.searches[method]
         if method in second.results.details.get("reused", ()):
@@ -135,7 +135,7 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
         kinds=kinds,
         warnings=warnings,
         checkpoints=checkpoints,
-        validated=tuple(validated),
+        exposures=exposures,
         searches=searches,
         bounds=bounds,
         best_known={**second.results.best_known, **first.results.best_known},

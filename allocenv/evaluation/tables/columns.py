@@ -102,7 +102,7 @@ def difference_cell(summary: MethodSummary, results: ResultData, reference: str)
     header = f"vs. {reference}"
     if summary.method == reference:
         return Cell(header, "", 0.0)
-    if not summary.is_compared or not {summary.method, reference}.isdisjoint(results.validated):
+    if not (summary.is_compared and results.is_fair_to(summary.method) and results.is_fair_to(reference)):
         return Cell(header, NO_VALUE, math.nan)
 
     difference = summary.difference

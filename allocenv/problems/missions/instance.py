@@ -28,12 +28,14 @@ class MissionInstance:
         name: its label in tables.
         published: the objectives that other authors report for it, by method.
         notes: what was assumed in reading its file.
+        task_names: the ids in a user's file, for pictures.
     """
 
     routing: Routing
     name: str = field(default="mission", compare=False)
     published: Mapping[str, float] = field(default_factory=dict, compare=False)
     notes: tuple[str, ...] = field(default=(), compare=False)
+    task_names: tuple[str, ...] = field(default=(), compare=False)
 
     @property
     def shape(self) -> Shape:

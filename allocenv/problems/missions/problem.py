@@ -30,7 +30,6 @@ from allocenv.problems.missions.reward.objective import end_of_day
 from allocenv.problems.missions.routing.model import Objective, Schedule
 from allocenv.problems.missions.state import N_TEAMS, READY, State, empty_state, to_schedule
 from allocenv.utils.errors import UserError
-from allocenv.utils.files.names import distinct_names
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -153,14 +152,7 @@ class Missions(Problem[State, MissionInstance]):
             return ()
 
         task_table = None if self.task_table is None else Path(self.task_table)
-        missions, files = [], []
-        for path in map(Path, source_names(self.source)):
-            for mission in read_missions(path, task_table, self._file_settings, self.carry):
-                missions.append(mission)
-                files.append(path / mission.name if path.is_dir() else path)
-
-        names = distinct_names([mission.name for mission in missions], files)
-        return tuple(replace(mission, name=name) for mission, name in zip(missions, names, strict=True))
+        return read_missions(source_names(self.source), task_table, self._file_settings, self.carry)
 
     @cached_property
     def _generator(self) -> MissionGenerator:
@@ -318,7 +310,16 @@ class Missions(Problem[State, MissionInstance]):
         return f"{action}: no such team is offered"
 
     def render_figure(self, state: State, row: int) -> "Figure":
-        return render_figure(state, row, self.schedule(state, row))
+        return render_figure(state, row, self.schedule(state, row), self._task_names(state, row))
+
+    def _task_names(self, state: State, row: int) -> tuple[str, ...]:
+        """Return the user's names for a row's tasks, if any. A state has only numbers, so its mission is looked up."""
+        tasks = slice(state.mission.n_tasks[row])
+        for mission in self.missions:
+            has_same_places = np.array_equal(mission.routing.task_xy, state.mission.place_xy[row, tasks])
+            if has_same_places and np.array_equal(mission.routing.duration, state.mission.duration[row, tasks]):
+                return mission.task_names
+        return ()
 
 
 def _size_range(name: str, size: int | tuple[int, ...] | None) -> Range | None:

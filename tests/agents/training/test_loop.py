@@ -120,13 +120,13 @@ def test_a_built_in_agent_is_found_by_its_name():
 
 
 @pytest.mark.slow
-def test_a_training_has_25_evaluations_unless_its_config_says_otherwise(tiny, tmp_path):
+def test_a_training_has_25_evaluations_and_two_early_ones_unless_its_config_says_otherwise(tiny, tmp_path):
     config = RunConfig.load(tiny().to_dict(), {"agent_params": {"n_steps": 2, "batch_size": 4, "n_epochs": 1}})
-    config = replace(config, train=replace(config.train, eval_every=None, total_steps=4 * 30))
+    config = replace(config, train=replace(config.train, eval_every=None, total_steps=16 * 24))
 
     train(config, tmp_path, progress=False, evaluate_fn=lambda policy: {"objective": 0.5})
 
-    assert len(results_of(tmp_path)["evaluations"]) == 25
+    assert [each["step"] for each in results_of(tmp_path)["evaluations"]] == [0, 4, 8, *range(16, 385, 16)]
 
 
 @pytest.mark.slow
@@ -186,7 +186,7 @@ def test_a_run_is_not_resumed_with_another_config(tiny, tmp_path):
     train(tiny(total_steps=16), tmp_path, progress=False)
     other_config = tiny(total_steps=16, learning_rate=1)
 
-    message = r"config.toml: train.learning_rate: found 1.0, expected 0.01 as in the run"
+    message = r"trained with train.learning_rate=0.01, and you asked for train.learning_rate=1.0"
     with pytest.raises(ConfigError, match=message):
         train(other_config, tmp_path, progress=False)
 
@@ -251,7 +251,7 @@ def test_ctrl_c_finishes_the_iteration_saves_it_and_says_how_to_resume(tiny, tmp
         allocenv.train(tiny().to_dict(), out=tmp_path)
 
     assert read_header(Checkpoints(folder / "checkpoints").find("last")).step == 32
-    assert f"allocenv train {command_line(folder / 'config.toml')}" in str(interrupt.value)
+    assert str(interrupt.value).endswith(f"allocenv train {command_line(folder)}")
     assert signal.getsignal(signal.SIGINT) is original_handler
     assert train(tiny(), folder, progress=False).finished
 
