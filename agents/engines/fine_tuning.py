@@ -213,7 +213,8 @@ def _with_inherited_params(adapted: Adapted) -> Adapted:
 
 def _inherited_names(config: RunConfig, parent: RunConfig, stands_alone: bool) -> list[str]:
     """Return the parameters of `parent` that apply to a new run. Those that name or read its data do not."""
-    problem_class, parent_class = PROBLEMS[config.problem], PROBLEMS[parent.problem]
+    problem_class: Any = PROBLEMS[config.problem]
+    parent_class = PROBLEMS[parent.problem]
     own_data = spec_of(problem_class).own_data
     _, form_params = split_form(config.problem_name)
     if not are_related(parent_class, problem_class) or split_form(parent.problem_name)[1] != form_params:

@@ -19,7 +19,7 @@ def find_exposures(job: EvaluationJob) -> dict[str, list[Exposure]]:
     instances = [instance for _, instance in setting.instances]
     lowest = Exposure.VALIDATED if _is_validation_set(setting) else Exposure.NONE
 
-    exposures = {}
+    exposures: dict[str, list[Exposure]] = {}
     for name, runs in job.agents.items():
         records = [agent.training_record for agent in runs if agent.training_record]
         by_seed = [record.exposures(setting.problem, instances, setting.is_generated) for record in records]
