@@ -76,7 +76,7 @@ def test_every_problem_is_fine_tuned_and_judged_on_data_that_it_has_not_seen(pro
     assert {"pretrained", *results.rules} <= set(results.methods)
     assert not results.warnings
     assert not any(results.exposures.values())
-    assert re.search(r"Use .*\d%", repr(result))
+    assert re.search(r"(Use |too little data to decide: ).*(\d%|equal)", repr(result))
     assert (results.folder / "results.json").is_file()
     assert allocenv.evaluate(result, against=[]).fingerprints == results.fingerprints
     assert (result.verdict is None) == problem.startswith("storage")  # one trace gives no interval
@@ -322,7 +322,7 @@ def test_a_second_round_is_compared_with_the_first_and_cannot_replace_it():
 
     second = train("missions", {"train.learning_rate": 1e-9}, input=write_days("february", range(3, 6)), init=first)
 
-    assert "initial" in second.evaluations[second.best.problem].methods
+    assert "initial" in second.evaluations[second.best.problem].kinds.values()
     assert "Fine-tuning did not help." in repr(second)
     with pytest.raises(allocenv.UserError, match="would replace the one that it starts from"):
         train("missions", input="january", init=first, resume=False)
@@ -336,7 +336,7 @@ def test_a_run_knows_its_input_by_any_path_and_takes_no_other_file_for_it(cli, f
     status, out, _ = cli("train", "storage", "--input", Path("trace.csv").absolute(), "--no-progress", *options)
 
     assert status == 0
-    assert re.search(rf"Use .*Saved in {re.escape(os.fspath(run))}", out, re.S)
+    assert re.search(rf"too little data.*Saved in {re.escape(os.fspath(run))}", out, re.S)
 
     with open("trace.csv", "a", encoding="utf-8") as trace:
         trace.write(Path("trace.csv").read_text("utf-8").splitlines(keepends=True)[-1])

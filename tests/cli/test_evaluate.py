@@ -48,8 +48,8 @@ def test_compare_shows_what_evaluations_wrote(cli, fails, tmp_path):
     status, out, _ = cli("compare", "found", "--markdown", "all.md", "--reference", "random")
 
     assert status == 0
-    assert "objective random verdict" in " ".join(out.split())
-    assert "| better |" in (tmp_path / "all.md").read_text("utf-8")  # greedy, against random
+    assert "objective vs. random" in " ".join(out.split())
+    assert " better |" in (tmp_path / "all.md").read_text("utf-8")  # greedy, against random
     assert "greedy" in (tmp_path / "out" / "report.html").read_text("utf-8")
 
     table = (tmp_path / "found" / "table.md").read_text("utf-8")

@@ -98,10 +98,9 @@ def test_the_command_prints_one_table_and_its_report_opens_with_that(runs, succe
 
     assert out.count("vs. heuristic") == out.count("95%") == 1
     assert len(re.findall(r"^(?:budget|storage|vm)\S* .*ppo.*%", out, re.M)) == 5
-    assert "value_per_token" in out
-    assert "look_ahead" in out
+    assert "Use " not in out
 
-    _, *arguments = shlex.split(out.rpartition("charts, run: ")[2])
+    _, *arguments = shlex.split(out.rpartition("Charts and details: ")[2])
     table = re.search(r"^problem .*Tested on synthetic data", out, re.M | re.S)[0]
     assert table in succeeds(*arguments)
 
@@ -113,7 +112,7 @@ def test_the_command_prints_one_table_and_its_report_opens_with_that(runs, succe
 def test_baselines_that_are_named_get_a_table_for_each_problem(runs, succeeds):
     out = succeeds("evaluate", runs / "vm", runs / "budget", "--against", "rule,random", "--limit", 2)
 
-    assert len(re.findall(r"^ random ", out, re.M)) == 2
+    assert len(re.findall(r"^random ", out, re.M)) == 2
 
 
 @pytest.mark.parametrize(
@@ -133,11 +132,11 @@ def test_what_does_not_suit_every_problem_is_refused_before_any_is_evaluated(fai
     assert message in fails("evaluate", "vm", "budget", *options, "--limit", 1, "--out", "out")
 
 
-def test_a_folder_with_results_of_other_agents_is_refused(runs, succeeds, fails):
+def test_a_folder_with_earlier_results_is_refused(runs, succeeds, fails):
     succeeds("evaluate", runs / "vm", *QUICK_OPTIONS, "--out", "out")
     baselines_only = ("evaluate", "vm", *(f"--set={name}={value}" for name, value in SMALL_PARAMS["vm"].items()))
 
-    assert "--out: out holds an evaluation of other agents" in fails(*baselines_only, "--out", "out")
+    assert "--out: out holds an earlier evaluation" in fails(*baselines_only, "--out", "out")
 
 
 def test_the_finished_problems_are_shown_if_a_later_one_is_stopped(runs, monkeypatch, capsys):
@@ -152,7 +151,7 @@ def test_the_finished_problems_are_shown_if_a_later_one_is_stopped(runs, monkeyp
     with pytest.raises(KeyboardInterrupt):
         allocenv.evaluate([runs / "budget", runs / "vm"], **QUICK, show=True)
 
-    assert "value_per_token" in capsys.readouterr().out
+    assert re.search(r"^budget .*ppo", capsys.readouterr().out, re.M)
 
 
 # Pictures

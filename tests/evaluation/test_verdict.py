@@ -94,7 +94,7 @@ def test_all_figures_are_those_of_the_chosen_checkpoint_and_not_of_the_last(monk
     assert last.score.item() < 0 < result.evaluations[SHOP].to_pandas().score["cma_es"]
     assert run.rank.cost < 3 * N_PURCHASES  # the cost of random play
     assert read_scalars(run.folder, BEST_SCORE_TAG)[-1].value == pytest.approx(run.validation.score)
-    assert f" {run.validation.score:.2f} " in succeeds("compare", run.folder)
+    assert f" {run.validation.objective:.2f} " in succeeds("compare", run.folder)
 
 
 def test_the_seeds_share_a_line_with_their_mean_and_range(cli):

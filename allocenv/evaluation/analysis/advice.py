@@ -86,7 +86,7 @@ class _Wording:
             return ""
         if has_significant_lead(self.results, agent, start):
             return f"Fine-tuning helped: the new agent is {self._lead(agent, start)}."
-        if may_gain(self.results, agent, start):
+        if may_gain(self.results, agent, start) and agent.objective.mean != start.objective.mean:
             return f"The new agent is {self._lead(agent, start)}, which leaves open whether fine-tuning helped."
         return "Fine-tuning did not help."
 

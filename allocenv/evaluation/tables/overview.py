@@ -34,7 +34,7 @@ from allocenv.utils.display.escaping import markdown_text
 from allocenv.utils.display.spelling import shortest_names
 
 TEXT_COLUMNS = ("problem", "objective", "agent")
-DISPENSABLE_COLUMNS = ("naive", "pretrained")  # in this order, they give way to a table that would wrap
+DISPENSABLE_COLUMNS = ("naive", "pretrained", "heuristic")  # in this order, they give way if the table would wrap
 
 
 class OverviewRow(NamedTuple):

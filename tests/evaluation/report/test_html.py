@@ -226,7 +226,7 @@ def test_the_summary_shows_the_users_agent_beside_the_best_rule(summary_of):
             "naive": "0.5000",
             "heuristic": "0.3000",
             "yours": "0.4000",
-            "vs. naive": "20.0% better",
+            "vs. naive": "20.0% better*",  # two equal differences prove nothing
             "vs. heuristic": "33.3% ± 4.2 worse",
         }
     ]

@@ -71,7 +71,7 @@ def test_a_file_that_a_parameter_names_counts_with_its_content():
 def test_a_users_problem_is_evaluated_again_whatever_it_reads():
     def objective(price):
         Path("price.txt").write_text(price)
-        return evaluate(Priced(), against="first_fit", out="out").to_pandas().objective.item()
+        return evaluate(Priced(), against="first_fit", out=f"at_{price}").to_pandas().objective.item()
 
     assert objective("2") == 2 * objective("1")
 

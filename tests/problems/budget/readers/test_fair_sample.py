@@ -88,7 +88,7 @@ def test_a_filtered_log_gets_a_caution_and_no_advice():
 
     assert "Caution: the log seems to be filtered" in str(results)
     assert results.data_fault == "the log seems to be filtered"
-    assert recommend(results).method is None
+    assert recommend(results).reason == results.data_fault
 
 
 @pytest.mark.parametrize("was_named", [True, False])

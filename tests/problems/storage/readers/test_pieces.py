@@ -42,7 +42,9 @@ def contents(source, **params):
 
 
 def notes(source):
-    return " ".join(REPORT.notes(Storage(source=source), []))
+    devices, *others = REPORT.notes(Storage(source=source), [])
+    assert "(H) can hold" in devices
+    return " ".join(others)
 
 
 @pytest.mark.parametrize("max_requests", [None, 100, 200, 450])
