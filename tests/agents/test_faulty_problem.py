@@ -100,6 +100,7 @@ def test_an_edit_renews_an_evaluation():
 
     old_objective = objective("out")
     edit("-float(state.value", "-float(state.weight")
+    shutil.rmtree("out")
 
     assert objective("out") == objective("fresh") != old_objective
 

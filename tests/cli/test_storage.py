@@ -50,7 +50,7 @@ def trace(tmp_path):
 
 def run_evaluation(cli, trace, *arguments):
     """Return the output of a successful evaluation, with single spaces."""
-    shutil.rmtree("figures", ignore_errors=True)  # it may hold the results of other settings
+    shutil.rmtree("figures", ignore_errors=True)  # an evaluation is never replaced
     status, out, err = cli("evaluate", "storage", "--instances", trace, "--out", "figures", *QUICK, *arguments)
     assert status == 0, err
 
@@ -59,8 +59,10 @@ def run_evaluation(cli, trace, *arguments):
 
 @pytest.mark.slow
 def test_an_evaluation_names_its_rules_and_writes_what_it_shows(cli, trace, tmp_path):
-    out = run_evaluation(cli, trace, "--seeds", 2)
-    assert "can hold 10% of the data, in front of a SATA SSD (M). Requests arrive one at a time" in out
+    assert "can hold 10% of the data, in front of a SATA SSD (M)." in run_evaluation(cli, trace)
+
+    out = run_evaluation(cli, trace, "--seeds", 2, "--details")
+    assert "Requests arrive one at a time" in out
     assert "A request waits for the page moves that it causes" in out
     assert "excludes the policy's own computing time." in out
     assert "Measured: the last 200 of 400 requests of t." in (tmp_path / "figures" / "table.md").read_text("utf-8")
