@@ -99,7 +99,7 @@ def test_each_trial_is_a_run_and_the_best_one_is_written_as_a_config(config, fol
 @pytest.mark.slow
 def test_a_lucky_validation_does_not_decide_the_search(config, folder):
     untrained = [4.0, 6.0]  # the objectives of two instances
-    slightly_worse = [6.0, 5.0]
+    slightly_worse = [6.0, 4.25]
     as_good = [6.0, 4.0]
     remaining = iter([untrained, *[slightly_worse] * 3, untrained, *[as_good] * 3])
 
@@ -110,9 +110,9 @@ def test_a_lucky_validation_does_not_decide_the_search(config, folder):
     trials = tune_locally(config, folder, n_trials=2, evaluate_fn=evaluate, progress=False)
 
     # Each trial stands for its last checkpoint, which is the one that `load` returns.
-    assert [trial.objective for trial in trials] == [5.5, 5.0]
+    assert [trial.objective for trial in trials] == [5.125, 5.0]
     assert best_trial(trials) == trials[1]
-    assert [trial.value for trial in load_study(folder).trials] == [5.5, 5.0]
+    assert [trial.value for trial in load_study(folder).trials] == [5.125, 5.0]
 
 
 @pytest.mark.slow
