@@ -34,10 +34,10 @@ def curves_command(
     All questions of one model and data set form one batch. For episodes of the environment, and for agents, use
     `allocenv evaluate voting`.
     """
-    from allocenv.evaluation.running.comparisons import run_comparison
-    from allocenv.problems.voting.evaluation.comparison import compare_methods
+    from allocenv.evaluation.running.collecting import run_comparison
     from allocenv.problems.voting.readers.recordings import default_source
     from allocenv.problems.voting.selection import Selection
+    from allocenv.tools.voting.curves import compare_methods
 
     source = instances or default_source()
     selection = Selection(pass_at=pass_at, min_frequency=min_frequency)

@@ -15,7 +15,7 @@ from allocenv.core.solving.solver import SolverOptions, stop_after
 from allocenv.evaluation import kinds
 from allocenv.evaluation.inputs.baselines import available_baselines, choose_baselines, kind_of, takes_one_pass
 from allocenv.evaluation.inputs.setting import Setting, problem_for
-from allocenv.evaluation.running.comparisons import ShowProgress, no_progress
+from allocenv.evaluation.running.collecting import ShowProgress, no_progress
 from allocenv.evaluation.running.runner import Method, MethodRunner, WorkItem
 from allocenv.problems.registry import registrations, reuse_key, scale_methods, spec_of
 from allocenv.problems.variants import control_of

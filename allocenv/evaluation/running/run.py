@@ -41,7 +41,7 @@ from allocenv.evaluation.files.saving import save_results
 from allocenv.evaluation.inputs.setting import Setting, problem_for
 from allocenv.evaluation.kinds import AGENT_SEARCHES, ORACLE, search_row
 from allocenv.evaluation.results import Results
-from allocenv.evaluation.running.comparisons import (
+from allocenv.evaluation.running.collecting import (
     RowListener,
     RowProgress,
     ShowProgress,

@@ -23,7 +23,7 @@ from allocenv.core.solving.replay import replay
 from allocenv.core.solving.rollout import BATCH_INSTANCES, PolicySolver, graph_batch_size
 from allocenv.core.solving.solver import BatchSolver, Replay, Solution, Solver, SolverOptions
 from allocenv.evaluation import kinds
-from allocenv.evaluation.running.comparisons import RowListener, collect_rows
+from allocenv.evaluation.running.collecting import RowListener, collect_rows
 from allocenv.evaluation.running.profiling import Usage
 from allocenv.problems.registry import spec_of
 from allocenv.utils.code.source_files import is_library_code

@@ -6,7 +6,7 @@ import pytest
 
 from allocenv.core.reporting.comparison import Comparison, MethodResult
 from allocenv.core.reporting.rows import Column
-from allocenv.evaluation.running.comparisons import compare
+from allocenv.evaluation.running.collecting import compare
 from allocenv.evaluation.tables.text import markdown_table
 from allocenv.utils.processes.task_cache import ResultCache
 

@@ -4,11 +4,11 @@ import numpy as np
 import pytest
 
 from allocenv.evaluation.files.result_files import read_results
-from allocenv.evaluation.running.comparisons import compare
-from allocenv.problems.voting.evaluation.comparison import compare_methods
+from allocenv.evaluation.running.collecting import compare
 from allocenv.problems.voting.evaluation.curves import BUDGETS, METHODS, Curve, Points, mean_curve, play_method
 from allocenv.problems.voting.selection import Selection
 from allocenv.problems.voting.solvers.replay import BudgetSweep
+from allocenv.tools.voting.curves import compare_methods
 from tests.support.voting import make_instance
 
 
