@@ -7,22 +7,25 @@ The scale is measured only for a test set that has none in `anchors.json`. A bet
 
 import argparse
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
+from pathlib import Path
 
 from allocenv.evaluation.suite.anchors import (
+    ANCHORS_ARRAYS,
     ANCHORS_FILE,
+    ARRAY_FIELDS,
     Anchors,
     baseline_objectives,
     probe_objectives,
     stored_anchors,
     validate_anchors_hold,
 )
-from allocenv.evaluation.suite.packing import pack
 from allocenv.evaluation.suite.task import Task, Variation
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
 from allocenv.problems.registry import spec_of
-from allocenv.utils.files.io import read_json_object, write_atomically
+from allocenv.utils.files.io import write_together
+from benchmarks.leaderboard.archives import to_npz
 
 SEARCH_SECONDS = 0.5  # of the counted clock, for each instance
 ROLES = ("handwritten", "usual", "search", "oracle")
@@ -39,7 +42,7 @@ def measure(task: Task, track: str, roles: Sequence[str], is_new_version: bool =
         higher_is_better = bool(parts[0].problem.maximises)
         anchors = replace(Anchors.of(naive, rule), higher_is_better=higher_is_better, sources=_sources(parts))
     elif is_new_version:
-        anchors = replace(anchors, probes=pack(probe_objectives(task, parts)))
+        anchors = replace(anchors, probes=probe_objectives(task, parts))
     else:
         validate_anchors_hold(task, track, parts)
 
@@ -61,6 +64,18 @@ def _sources(parts: Sequence[Variation]) -> tuple[str, ...]:
     return sources * len(parts)
 
 
+def anchor_files(anchors_by_task: Mapping[str, Mapping[str, Anchors]]) -> dict[Path, str | bytes]:
+    """Return the content of the two files that hold the anchors, which are given by task and track."""
+    document = {task.name: {} for task in TASKS if task.name in anchors_by_task}
+    arrays = {}
+    for task, fields_by_track in document.items():
+        for track, anchors in anchors_by_task[task].items():
+            fields = asdict(anchors.converted())
+            arrays |= {f"{task}/{track}/{name}": fields.pop(name) for name in ARRAY_FIELDS}
+            fields_by_track[track] = fields
+    return {ANCHORS_FILE: json.dumps(document, indent=1) + "\n", ANCHORS_ARRAYS: to_npz(arrays)}
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("tasks", nargs="*", metavar="TASK", help="default: all")
@@ -72,12 +87,11 @@ def main() -> None:
         by_track = {}
         for track in task.test_sets:
             anchors = measure(task, track, arguments.only, arguments.new_version)
-            by_track[track] = asdict(anchors.converted())
+            by_track[track] = anchors
             print(f"{task.name}, {track}: {anchors.standard_errors:.0f} standard errors apart")
 
-        stored = read_json_object(ANCHORS_FILE) | {task.name: by_track}  # another process may measure other tasks
-        document = {task.name: stored[task.name] for task in TASKS if task.name in stored}
-        write_atomically(ANCHORS_FILE, json.dumps(document, indent=1) + "\n")
+        stored_anchors.cache_clear()  # another process may measure other tasks
+        write_together(anchor_files(stored_anchors() | {task.name: by_track}))
 
 
 if __name__ == "__main__":

@@ -9,21 +9,23 @@ import json
 import sys
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
+from pathlib import Path
 from typing import Any
 
 import allocenv
 from allocenv.evaluation.suite.algorithms import FunctionAlgorithm
 from allocenv.evaluation.suite.config_algorithms import ConfigAlgorithm
 from allocenv.evaluation.suite.entries import as_algorithm
-from allocenv.evaluation.suite.files import LEADERBOARD_FILE
+from allocenv.evaluation.suite.files import LEADERBOARD_ARRAYS, LEADERBOARD_FILE, published_records
 from allocenv.evaluation.suite.records import Record
 from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.tasks import TASKS, VERSION
 from allocenv.problems.registry import REGISTRY, make_problem
 from allocenv.utils.code.provenance import machine
 from allocenv.utils.code.source_files import file_fingerprint
-from allocenv.utils.files.io import read_json_object, write_atomically
+from allocenv.utils.files.io import read_json_object, write_together
 from allocenv.utils.validation import convert
+from benchmarks.leaderboard.archives import to_npz
 
 #: The published algorithms by name, as `allocenv.benchmark` takes them.
 ALGORITHMS = {
@@ -66,7 +68,7 @@ class Cell:
 
 @dataclass(frozen=True)
 class Board:
-    """The content of the package's `leaderboard.json`."""
+    """The content of the package's `leaderboard.json` and `leaderboard.npz`."""
 
     version: int
     cells: list[Cell]
@@ -74,11 +76,23 @@ class Board:
 
     @classmethod
     def read(cls) -> "Board":
-        return convert(read_json_object(LEADERBOARD_FILE), cls, str(LEADERBOARD_FILE))
+        document = read_json_object(LEADERBOARD_FILE)
+        cells = convert(document["cells"], list[Cell], str(LEADERBOARD_FILE))
+        return cls(document["version"], cells, published_records())
 
     def write(self) -> None:
-        document = asdict(self) | {"records": [record.stored_fields() for record in self.records]}
-        write_atomically(LEADERBOARD_FILE, json.dumps(document, indent=1) + "\n")
+        write_together(self.files())
+
+    def files(self) -> dict[Path, str | bytes]:
+        """Return the content of both files."""
+        records = []
+        arrays = {}
+        for record in self.records:
+            records.append({name: value for name, value in record.summary_fields().items() if name != "scores"})
+            arrays |= {record.array_name(track): each for track, each in record.instance_objectives.items()}
+
+        document = {"version": self.version, "cells": [asdict(cell) for cell in self.cells], "records": records}
+        return {LEADERBOARD_FILE: json.dumps(document, indent=1) + "\n", LEADERBOARD_ARRAYS: to_npz(arrays)}
 
     def to_run(self) -> dict[tuple[str, str], list[str]]:
         """Return the algorithm and the task of each cell that is stale or missing, with the reasons."""

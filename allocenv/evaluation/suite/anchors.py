@@ -5,7 +5,7 @@ Those of the validation sets are computed when they are first needed, and cached
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
 
@@ -17,7 +17,6 @@ from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.core.reporting.statistics import one_per_source
 from allocenv.evaluation.inputs.baselines import available_baselines, takes_one_pass
 from allocenv.evaluation.running.runner import Method, run_methods
-from allocenv.evaluation.suite.packing import pack, unpack
 from allocenv.evaluation.suite.task import SYNTHETIC, Task, Variation
 from allocenv.utils.code.provenance import code_fingerprint
 from allocenv.utils.errors import UserError
@@ -25,9 +24,10 @@ from allocenv.utils.files.io import read_json_object
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.processes.pool import local_pool
 from allocenv.utils.processes.task_cache import ResultCache, run_resumable
-from allocenv.utils.validation import convert
 
 ANCHORS_FILE = Path(__file__).with_name("anchors.json")
+ANCHORS_ARRAYS = ANCHORS_FILE.with_suffix(".npz")  # the `ARRAY_FIELDS`, named TASK/TRACK/FIELD
+ARRAY_FIELDS = ("naive_objectives", "rule_objectives", "probes")
 CACHE_FOLDER = "anchors"
 N_PROBES = 2  # the instances on which every run checks the naive method
 PROBE_TOLERANCE = 1e-4  # relative; processors round differently
@@ -40,7 +40,7 @@ class Anchors:
     Args:
         naive: the mean objective of the naive method.
         rule: the mean objective of the best rule.
-        naive_objectives: the naive method's objective on each instance, as `pack` writes them.
+        naive_objectives: the naive method's objective on each instance, [I].
         rule_objectives: the same of the rule.
         handwritten: the score of the task's best handwritten rule; None on validation sets.
         usual: the same of its `usual` practice, if it has one.
@@ -48,27 +48,27 @@ class Anchors:
         oracle: the same of its `oracle`.
         sources: the recording or the instance behind each episode; empty if the episodes are independent.
         higher_is_better: whether the stored objectives are gains.
-        probes: the naive method's present objectives on the first `N_PROBES` instances of each part, as `pack` writes
-            them, if a new version of the environment has changed them. The scale stays as it is.
+        probes: the naive method's present objectives on the first `N_PROBES` instances of each part, if a new
+            version of the environment has changed them; otherwise empty. The scale stays as it is.
     """
 
     naive: float
     rule: float
-    naive_objectives: str
-    rule_objectives: str
+    naive_objectives: Array
+    rule_objectives: Array
     handwritten: float | None = None
     usual: float | None = None
     search: float | None = None
     oracle: float | None = None
     sources: tuple[str, ...] = ()
     higher_is_better: bool = False
-    probes: str = ""
+    probes: Array = field(default_factory=lambda: np.empty(0))
 
     @classmethod
     def of(cls, naive_objectives: Array, rule_objectives: Array) -> "Anchors":
         """Return the anchors, given the two methods' objectives on each instance."""
         means = float(naive_objectives.mean()), float(rule_objectives.mean())
-        return cls(*means, pack(naive_objectives), pack(rule_objectives))
+        return cls(*means, naive_objectives, rule_objectives)
 
     def converted(self) -> "Anchors":
         """Return the anchors with their objectives changed from costs to the natural sign, or back."""
@@ -77,18 +77,23 @@ class Anchors:
             self,
             naive=label.natural(self.naive),
             rule=label.natural(self.rule),
-            naive_objectives=pack(label.natural(unpack(self.naive_objectives))),
-            rule_objectives=pack(label.natural(unpack(self.rule_objectives))),
-            probes=self.probes and pack(label.natural(unpack(self.probes))),
+            naive_objectives=label.natural(self.naive_objectives),
+            rule_objectives=label.natural(self.rule_objectives),
+            probes=label.natural(self.probes),
         )
 
     @property
     def standard_errors(self) -> float:
         """The distance between the two anchors, in standard errors of their paired difference. A source counts once."""
-        gaps = unpack(self.naive_objectives) - unpack(self.rule_objectives)
+        gaps = self.naive_objectives - self.rule_objectives
         if self.sources:
             gaps = one_per_source(gaps, self.sources)
         return float(gaps.mean() / gaps.std(ddof=1) * np.sqrt(len(gaps)))
+
+    def expected_probes(self, n_parts: int) -> Array:
+        """Return what `probe_objectives` gives on the right instances."""
+        objectives = self.probes if self.probes.size else self.naive_objectives
+        return objectives.reshape(n_parts, -1)[:, :N_PROBES].ravel()
 
     def score(self, mean_objective: float) -> float:
         """Return the score of a mean objective."""
@@ -106,9 +111,8 @@ class Anchors:
         changes by the mean of their deviations (the delta method). Instances from the same source are not
         independent, so they get one deviation together.
         """
-        naive_objectives = unpack(self.naive_objectives)
-        leads = naive_objectives - objectives
-        gaps = naive_objectives - unpack(self.rule_objectives)
+        leads = self.naive_objectives - objectives
+        gaps = self.naive_objectives - self.rule_objectives
 
         residuals = leads - self.score(float(objectives.mean())) * gaps
         deviations: Array = (residuals - residuals.mean()) / (self.naive - self.rule)
@@ -121,8 +125,15 @@ class Anchors:
 @cache
 def stored_anchors() -> dict[str, dict[str, Anchors]]:
     """Return the anchors by task and track."""
-    stored = convert(read_json_object(ANCHORS_FILE), dict[str, dict[str, Anchors]], str(ANCHORS_FILE))
-    return {task: {track: anchors.converted() for track, anchors in stored[task].items()} for task in stored}
+    anchors: dict[str, dict[str, Anchors]] = {}
+    with np.load(ANCHORS_ARRAYS) as arrays:
+        for task, fields_by_track in read_json_object(ANCHORS_FILE).items():
+            anchors[task] = {}
+            for track, fields in fields_by_track.items():
+                fields["sources"] = tuple(fields["sources"])
+                fields |= {name: arrays[f"{task}/{track}/{name}"].astype(float) for name in ARRAY_FIELDS}
+                anchors[task][track] = Anchors(**fields).converted()
+    return anchors
 
 
 def anchors_of(task: Task, out: Path) -> dict[str, Anchors]:
@@ -173,11 +184,11 @@ def validate_anchors_hold(task: Task, track: str, parts: Sequence[Variation]) ->
     NumPy does not promise the same random numbers in every version, and a data file may have been replaced.
     """
     anchors = stored_anchors()[task.name][track]
-    expected = unpack(anchors.probes or anchors.naive_objectives).reshape(len(parts), -1)[:, :N_PROBES]
+    expected = anchors.expected_probes(len(parts))
     actual = probe_objectives(task, parts)
 
     has_all_instances = all(len(part.instances) == task.test_sets[track].size for part in parts)
-    if not has_all_instances or not np.allclose(actual, expected.ravel(), rtol=PROBE_TOLERANCE):
+    if not has_all_instances or not np.allclose(actual, expected, rtol=PROBE_TOLERANCE):
         raise UserError(
             f"The {track} test instances of {task.name} are not those of the benchmark, so a score would mean nothing. "
             "Install the versions in constraints.txt, and for real data run `allocenv data get` again."

@@ -4,7 +4,7 @@ import io
 import json
 import logging
 from collections.abc import Sequence
-from dataclasses import asdict, replace
+from dataclasses import replace
 from functools import cache
 from pathlib import Path
 
@@ -26,6 +26,7 @@ from allocenv.utils.validation import convert
 
 RESULTS_FILE = "results.json"
 LEADERBOARD_FILE = Path(__file__).with_name("leaderboard.json")  # the published runs; see benchmarks/leaderboard
+LEADERBOARD_ARRAYS = LEADERBOARD_FILE.with_suffix(".npz")  # their objectives on each instance
 
 BENCHMARK_FILES = OutputFiles(RESULTS_FILE, '"is_quick"', ("table.md", "scores.png", "scores.npz", "curves.png"))
 
@@ -107,13 +108,23 @@ def folder_records(out: Path, tasks: Sequence[Task]) -> list[Record]:
     return records
 
 
+def published_records() -> list[Record]:
+    """Return all records that the package holds, without scores."""
+    records = convert(read_json_object(LEADERBOARD_FILE)["records"], list[Record], str(LEADERBOARD_FILE))
+
+    with np.load(LEADERBOARD_ARRAYS) as arrays:
+        for record in records:
+            for track in record.objectives:
+                record.instance_objectives[track] = arrays[record.array_name(track)].tolist()
+    return records
+
+
 def leaderboard_records(tasks: Sequence[Task], taken_names: Sequence[str] = ()) -> list[Record]:
     """Return the published records of these tasks. An algorithm whose name is taken becomes `published_NAME`."""
-    stored = read_json_object(LEADERBOARD_FILE)["records"]
     task_keys = {task.key for task in tasks}
 
     records = []
-    for record in convert(stored, list[Record], str(LEADERBOARD_FILE)):
+    for record in published_records():
         if record.algorithm in taken_names:
             record = replace(record, algorithm=f"published_{record.algorithm}")
         if record.task_key in task_keys:
@@ -130,7 +141,7 @@ def write_results(results: BenchmarkResults, out: Path) -> None:
         "budget": results.budget,
         "tasks": {track: [task.name for task in results.tasks_of(track)] for track in results.tracks},
         "provenance": provenance(),
-        "records": [asdict(record) for record in results.records],
+        "records": [record.summary_fields() for record in results.records],
     }
 
     archive = io.BytesIO()
@@ -152,6 +163,6 @@ def _without_real_track(record: Record) -> Record:
         record,
         scores={track: score for track, score in record.scores.items() if track != REAL},
         objectives={track: objective for track, objective in record.objectives.items() if track != REAL},
-        instance_objectives={track: text for track, text in record.instance_objectives.items() if track != REAL},
+        instance_objectives={track: each for track, each in record.instance_objectives.items() if track != REAL},
         errors={stage: message for stage, message in record.errors.items() if stage != REAL},
     )

@@ -20,7 +20,6 @@ from allocenv.evaluation.suite.anchors import anchors_of, validate_anchors_hold
 from allocenv.evaluation.suite.curve import CurveRecorder, curve_task
 from allocenv.evaluation.suite.exam import Exam
 from allocenv.evaluation.suite.meter import Meter, metering
-from allocenv.evaluation.suite.packing import pack
 from allocenv.evaluation.suite.records import TRAINING, Record, read_record, record_file, run_folder
 from allocenv.evaluation.suite.task import SYNTHETIC, Task
 from allocenv.evaluation.suite.training_task import TrainingRun
@@ -176,7 +175,7 @@ def _tested(record: Record, agent: Agent, track: str, exam: Exam, meter: Meter) 
         record,
         scores=record.scores | {track: exam.anchors.score(cost)},
         objectives=record.objectives | {track: label.natural(cost)},
-        instance_objectives=record.instance_objectives | {track: pack(label.natural(costs))},
+        instance_objectives=record.instance_objectives | {track: label.natural(costs).tolist()},
         higher_is_better=label.higher_is_better,
     )
 

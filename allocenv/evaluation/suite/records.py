@@ -10,10 +10,11 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+import numpy as np
+
 from allocenv.core import Array
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.suite.anchors import Anchors
-from allocenv.evaluation.suite.packing import unpack
 from allocenv.utils.files.checksums import read_verified, with_checksum
 from allocenv.utils.files.io import write_atomically
 from allocenv.utils.validation import convert
@@ -33,7 +34,7 @@ class Record:
         task_key: the `Task.key`.
         scores: the score on each track that could be tested; empty until it is `scored`.
         objectives: the mean objective behind each score, with its natural sign.
-        instance_objectives: the objective on each instance, as `pack` writes them.
+        instance_objectives: the objective on each instance, by track.
         errors: why there is no score, by track, or under `TRAINING` for all tracks.
         traceback: the traceback of the first error that was a bug.
         decisions: the decisions taken in training; None for an agent that came trained.
@@ -51,7 +52,7 @@ class Record:
     task_key: str
     scores: dict[str, float] = field(default_factory=dict)
     objectives: dict[str, float] = field(default_factory=dict)
-    instance_objectives: dict[str, str] = field(default_factory=dict)
+    instance_objectives: dict[str, list[float]] = field(default_factory=dict)
     errors: dict[str, str] = field(default_factory=dict)
     traceback: str = ""
     decisions: int | None = None
@@ -63,7 +64,7 @@ class Record:
 
     def instance_costs(self, track: str) -> Array:
         """Return the cost on each instance of a track, [I]."""
-        return ObjectiveLabel(higher_is_better=self.higher_is_better).natural(unpack(self.instance_objectives[track]))
+        return ObjectiveLabel(higher_is_better=self.higher_is_better).natural(np.array(self.instance_objectives[track]))
 
     def has_result(self, track: str) -> bool:
         """Return whether it holds all that the tables need of a track."""
@@ -78,6 +79,14 @@ class Record:
     def stored_fields(self) -> dict[str, Any]:
         """Return what a file keeps of the record."""
         return {name: value for name, value in asdict(self).items() if name != "scores"}
+
+    def summary_fields(self) -> dict[str, Any]:
+        """Return all fields but the objectives of single instances, which would swamp a file of many runs."""
+        return {name: value for name, value in vars(self).items() if name != "instance_objectives"}
+
+    def array_name(self, track: str) -> str:
+        """Return the name of a track's `instance_objectives` in the leaderboard's archive."""
+        return f"{self.algorithm}/{self.task}/{self.seed}/{track}"
 
 
 def run_folder(out: Path, algorithm: str, task: str, seed: int) -> Path:

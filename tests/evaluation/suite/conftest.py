@@ -6,7 +6,6 @@ import pytest
 
 from allocenv.evaluation.suite import tasks
 from allocenv.evaluation.suite.anchors import stored_anchors
-from allocenv.evaluation.suite.packing import pack, unpack
 from allocenv.evaluation.suite.scoring import aggregates
 from allocenv.evaluation.suite.task import SYNTHETIC
 
@@ -34,7 +33,7 @@ def small_test_sets(monkeypatch):
         anchors = anchors_by_track[SYNTHETIC]
         small_anchors = replace(
             anchors,
-            naive_objectives=pack(unpack(anchors.naive_objectives)[:N_INSTANCES]),
-            rule_objectives=pack(unpack(anchors.rule_objectives)[:N_INSTANCES]),
+            naive_objectives=anchors.naive_objectives[:N_INSTANCES],
+            rule_objectives=anchors.rule_objectives[:N_INSTANCES],
         )
         monkeypatch.setitem(anchors_by_track, SYNTHETIC, small_anchors)

@@ -15,7 +15,6 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.loading.rules import load_rule
 from allocenv.agents.training import loop
 from allocenv.evaluation.suite.anchors import stored_anchors
-from allocenv.evaluation.suite.packing import pack
 from allocenv.evaluation.suite.records import record_files, write_record
 from allocenv.evaluation.suite.task import SYNTHETIC
 from tests.support.benchmark_entries import FixedChoice
@@ -201,7 +200,7 @@ def test_a_run_keeps_its_weights_but_no_replay_buffer():
 @pytest.mark.usefixtures("small_test_sets")
 def test_other_instances_than_those_of_the_anchors_get_no_score(monkeypatch):
     anchors = stored_anchors()["budget"]
-    monkeypatch.setitem(anchors, SYNTHETIC, replace(anchors[SYNTHETIC], naive_objectives=pack(np.array([1.0, 2.0]))))
+    monkeypatch.setitem(anchors, SYNTHETIC, replace(anchors[SYNTHETIC], naive_objectives=np.array([1.0, 2.0])))
 
     results = allocenv.benchmark("random", tasks="budget", seeds=1)
 

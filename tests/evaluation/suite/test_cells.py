@@ -1,7 +1,10 @@
 """The leaderboard knows which of its cells are stale, and says so."""
 
+import io
+import time
 from dataclasses import fields, replace
 
+import numpy as np
 import pytest
 
 from allocenv.agents.two_stage.agent import TwoStageParams
@@ -9,6 +12,8 @@ from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.scoring.results import BenchmarkResults
 from allocenv.evaluation.suite.scoring.tables import STALE, markdown_results
 from allocenv.evaluation.suite.tasks import VERSION, choose_tasks
+from benchmarks.leaderboard.anchors import anchor_files
+from benchmarks.leaderboard.archives import to_npz
 from benchmarks.leaderboard.cells import Board
 
 KEY = ("two_stage", "voting")
@@ -64,3 +69,22 @@ def test_defaults_are_stored_too_and_a_new_option_changes_nothing(board):
 
     assert {field.name for field in fields(TwoStageParams)} < set(cell.depends_on)
     assert replace(cell, depends_on=without_width).changes == []
+
+
+@pytest.mark.slow
+def test_writing_what_was_read_gives_the_stored_files():
+    contents = Board.read().files() | anchor_files(stored_anchors())
+
+    assert sorted(file.suffix for file in contents) == [".json", ".json", ".npz", ".npz"]
+    for file, content in contents.items():
+        if file.suffix == ".json":
+            assert content == file.read_text("utf-8")
+        else:  # the bytes depend on the version of zlib
+            np.testing.assert_equal(dict(np.load(io.BytesIO(content))), dict(np.load(file)))
+
+
+def test_the_bytes_of_an_archive_depend_neither_on_the_time_nor_on_the_order(monkeypatch):
+    archive = to_npz({"a": [1.0], "b": [2.0, 3.0]})
+
+    monkeypatch.setattr(time, "time", lambda: 1e9)
+    assert to_npz({"b": [2.0, 3.0], "a": [1.0]}) == archive

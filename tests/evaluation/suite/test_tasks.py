@@ -14,7 +14,6 @@ from allocenv.agents.two_stage.linear_network import LinearNetwork
 from allocenv.evaluation.suite.anchors import N_PROBES, baseline_objectives, stored_anchors
 from allocenv.evaluation.suite.entries import as_algorithm
 from allocenv.evaluation.suite.files import collect_results
-from allocenv.evaluation.suite.packing import unpack
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC
 from allocenv.evaluation.suite.tasks import TASKS, VERSION, choose_tasks
 from allocenv.problems.registry import REGISTRY, make_problem, scale_methods
@@ -84,13 +83,13 @@ def test_the_anchors_were_measured_on_these_instances(task, track):
     objectives = baseline_objectives(parts, task.naive)
 
     anchors = stored_anchors()[task.name][track]
-    expected = unpack(anchors.probes or anchors.naive_objectives).reshape(len(parts), -1)[:, :N_PROBES]
-    np.testing.assert_allclose(objectives, expected.ravel(), rtol=1e-6)
+    expected = anchors.expected_probes(len(parts))
+    np.testing.assert_allclose(objectives, expected, rtol=1e-6)
 
 
 def test_a_cluster_that_is_played_with_three_chunk_sizes_counts_once():
     anchors = stored_anchors()["vm-chunks"][REAL]
-    objectives = unpack(anchors.rule_objectives)
+    objectives = anchors.rule_objectives
 
     assert (len(objectives), len(anchors.score_deviations(objectives))) == (60, 20)
 
@@ -111,8 +110,8 @@ def test_the_anchors_hold_the_objective_of_every_instance(task):
     for track, anchors in stored_anchors()[task.name].items():
         test_set = task.test_sets[track]
         for mean, objectives in [(anchors.naive, anchors.naive_objectives), (anchors.rule, anchors.rule_objectives)]:
-            assert len(unpack(objectives)) == test_set.size * len(test_set.variations)
-            assert unpack(objectives).mean() == pytest.approx(mean, rel=1e-6)
+            assert len(objectives) == test_set.size * len(test_set.variations)
+            assert objectives.mean() == pytest.approx(mean, rel=1e-6)
 
 
 def test_the_leaderboard_is_of_these_tasks_and_anchors(leaderboard):

@@ -6,7 +6,6 @@ import numpy as np
 import pytest
 
 from allocenv.evaluation.suite.anchors import Anchors
-from allocenv.evaluation.suite.packing import pack
 from allocenv.evaluation.suite.records import Record
 from allocenv.evaluation.suite.scoring.results import BenchmarkResults
 from allocenv.evaluation.suite.scoring.tables import objectives_grid
@@ -28,7 +27,7 @@ ANCHORS = replace(Anchors.of(NAIVE, RULE), search=2.0)
 
 def record_of(algorithm, task, seed, objectives):
     mean = float(objectives.mean())
-    results = {SYNTHETIC: ANCHORS.score(mean)}, {SYNTHETIC: mean}, {SYNTHETIC: pack(objectives)}
+    results = {SYNTHETIC: ANCHORS.score(mean)}, {SYNTHETIC: mean}, {SYNTHETIC: objectives.tolist()}
     return Record(algorithm, task.name, seed, None, task.key, *results, decisions=1, cpu_seconds=1.0)
 
 
@@ -99,7 +98,7 @@ def test_the_real_track_has_a_ranking_of_its_own():
     with_real_score = replace(
         record,
         objectives=record.objectives | {REAL: objectives.mean()},
-        instance_objectives=record.instance_objectives | {REAL: pack(objectives)},
+        instance_objectives=record.instance_objectives | {REAL: objectives.tolist()},
     ).scored({SYNTHETIC: ANCHORS, REAL: ANCHORS})
     with_real_error = replace(record, algorithm="unfit", errors={REAL: "too many bins"})
 
