@@ -57,6 +57,12 @@ class FragmentationView(NamedTuple):
         total = int(free[:, self.active].sum())
         return 1.0 - self.count_chunks(free) * self.chunk_size / total if total else 0.0
 
+    def fragments(self, free: LongArray) -> LongArray:
+        """Return the free amount of each active machine that no chunk can use."""
+        n_chunks = chunks_in(free[:, self.active], self.chunk, self.cells_per_chunk)
+        fragments: LongArray = free[:, self.active].sum(axis=0) - n_chunks * self.chunk_size
+        return fragments
+
     def remainders(self, free: LongArray) -> LongArray:
         """Return the remainder of each cell, zero on inactive machines: [K, N]."""
         return np.where(self.has_cell & self.active, free % self.chunk, 0)

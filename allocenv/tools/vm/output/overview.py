@@ -1,4 +1,4 @@
-"""Pictures of plans that are too large to show each move: free chunks, stranded GPUs, or how full the machines are."""
+"""Pictures of plans that are too large to show each move: fragments, stranded GPUs, or how full the machines are."""
 
 from collections.abc import Sequence
 
@@ -6,29 +6,27 @@ import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-from allocenv.core import Array, LongArray
+from allocenv.core import Array
 from allocenv.problems.vm.cluster.cluster import VM, Cluster
 from allocenv.problems.vm.cluster.text import count_of
 from allocenv.problems.vm.cluster.units import UNITS
-from allocenv.problems.vm.render.fragmentation import count_moved, view_of_clusters
+from allocenv.problems.vm.render.figure import headline
+from allocenv.problems.vm.render.fragmentation import FragmentationView, count_moved, view_of_clusters
 from allocenv.problems.vm.reward.objective import ChunkTerm, CompiledObjective, Objective
-from allocenv.tools.vm.output.chunk_picture import draw_chunks
 from allocenv.tools.vm.output.picture import is_bookkeeping_resource
 from allocenv.tools.vm.plan.gpus import gpu_count
 from allocenv.tools.vm.plan.stranding import has_gpus, stranded_gpus
-from allocenv.tools.vm.plan.transfers import Transfer, compile_for, touched_machines
+from allocenv.tools.vm.plan.transfers import Transfer, compile_for
 from allocenv.utils.display.plotting import DPI
 
-MAX_MACHINES = 400  # the most machines drawn in a chunk picture
 BEFORE_COLOUR = "#b5b5b5"
 AFTER_COLOUR = "#a63603"
 
 
 def draw_overview(cluster: Cluster, weights: CompiledObjective, transfers: Sequence[Transfer]) -> Figure:
-    """Draw a plan: stranded GPUs or free chunks before and after it if its objective counts them, else utilisation.
+    """Draw a plan: stranded GPUs or fragments before and after it if its objective counts them, else utilisation.
 
-    If VMs are pending, the chunk is the size of the one with the highest priority. For a large cluster, chunks are only
-    drawn for the machines involved in the first moves.
+    If VMs are pending, the chunk is the size of the one with the highest priority.
     """
     if cluster.waiting:
         most_urgent = max(cluster.waiting, key=lambda entry: (not entry.reason, entry.priority))
@@ -39,15 +37,21 @@ def draw_overview(cluster: Cluster, weights: CompiledObjective, transfers: Seque
         return draw_stranded_gpus(cluster, cluster.after_moves(transfers))
     if not weights.term_weight.any():
         return draw_utilisation(cluster, cluster.after_moves(transfers))
+    return draw_fragments(view_of_clusters(cluster, weights, cluster.after_moves(transfers)))
 
-    machines = np.arange(cluster.n_pms)
-    if cluster.n_pms > MAX_MACHINES:
-        transfers = transfers[: MAX_MACHINES // 2]
-        machines = _machines_to_draw(cluster, transfers)
 
-    before = cluster.subcluster(machines)
-    after = cluster.after_moves(transfers).subcluster(machines)
-    return draw_chunks(view_of_clusters(before, weights, after))
+def draw_fragments(view: FragmentationView) -> Figure:
+    """Draw the free amount of each machine that no chunk can use, before and after the migrations, most first."""
+    figure, axes = _new_figure(headline(view).replace("->", "→"))
+
+    before = view.fragments(view.before) / view.unit
+    after = view.fragments(view.after) / view.unit
+    _draw_sorted(axes, before, after, labels=("before", "after"))
+    axes.set_ylim(bottom=0)
+    axes.set_xlabel("machines, the most fragmented first", fontsize=9)
+    axes.set_ylabel(f"free {view.units_name} that no {view.chunk_name} VM can use", fontsize=9)
+    axes.legend(framealpha=1, fontsize=9, loc="upper right")
+    return figure
 
 
 def draw_utilisation(before: Cluster, after: Cluster) -> Figure:
@@ -105,13 +109,6 @@ def _percent_used(cluster: Cluster) -> Array:
     """Return the use of each machine's scarcest resource, [N]."""
     percent: Array = 100 * (cluster.used / np.maximum(cluster.capacity, 1)).max(axis=0)
     return percent
-
-
-def _machines_to_draw(cluster: Cluster, transfers: Sequence[Transfer]) -> LongArray:
-    """Return the machines that the transfers touch, padded with other machines up to `MAX_MACHINES`."""
-    affected_machines = touched_machines(cluster, transfers)
-    others = [pm for pm in range(MAX_MACHINES) if pm not in affected_machines]
-    return np.sort([*affected_machines, *others[: MAX_MACHINES - len(affected_machines)]])
 
 
 def _dominant_chunk(cluster: Cluster, vm: VM) -> ChunkTerm:

@@ -10,7 +10,7 @@ from allocenv.problems.vm.cluster.cluster import PM, VM
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.render import figure as render
 from allocenv.problems.vm.render.fragmentation import view_of_clusters, view_of_row
-from allocenv.tools.vm.output.chunk_picture import draw_chunks
+from allocenv.tools.vm.output.overview import draw_fragments
 from allocenv.utils.display.plotting import to_pixels
 
 CELL = {"cpu": 8000, "memory": 8192}
@@ -98,9 +98,10 @@ def test_a_figure_is_drawn_for_any_cluster_size(n_pms, objective):
     problem = VMRescheduling(n_pms=n_pms, objective=objective)
     cluster = problem.sample_instance(np.random.default_rng(0))
 
-    picture = to_pixels(draw_chunks(view_of_clusters(cluster, problem.compiled_objective, cluster)))
+    view = view_of_clusters(cluster, problem.compiled_objective, cluster)
+    picture = to_pixels(draw_fragments(view))
 
-    assert picture.shape == (682, 1210, 3)
+    assert view.fragments(view.before).sum() == pytest.approx(view.fragment_rate(view.before) * view.before.sum())
     assert picture.std() > 10  # it is not blank
 
 
@@ -112,5 +113,5 @@ def test_a_move_changes_the_figure_and_its_headline():
     unchanged = view_of_clusters(cluster, objective, cluster)
     changed = view_of_clusters(cluster, objective, cluster.with_placement(np.array([1, 2]), cluster.variant_of))
 
-    assert (to_pixels(draw_chunks(unchanged)) != to_pixels(draw_chunks(changed))).any()
+    assert (to_pixels(draw_fragments(unchanged)) != to_pixels(draw_fragments(changed))).any()
     assert "1 move" in render.headline(changed)
