@@ -27,22 +27,31 @@ def curves_command(
     seed: options.Seed = 0,
     seeds: options.Seeds = 1,
     processes: options.Processes = None,
-    out: options.Out = None,
+    out: Annotated[Path | None, typer.Option(help="Folder for results.json, rows.csv, table.md and the plot.")] = None,
 ) -> None:
     """Compare voting methods by their accuracy against tokens, on recorded samples.
 
     All questions of one model and data set form one batch. For episodes of the environment, and for agents, use
     `allocenv evaluate voting`.
     """
-    from allocenv.evaluation.running.collecting import run_comparison
+    from allocenv.evaluation.files.saving import EVALUATION_FILES, save_results
+    from allocenv.evaluation.tables.text import print_table
     from allocenv.problems.voting.readers.recordings import default_source
     from allocenv.problems.voting.selection import Selection
-    from allocenv.tools.voting.curves import compare_methods
+    from allocenv.tools.voting.curves import compare_methods, draw_curves
+    from allocenv.utils.processes.workers import default_processes
+
+    if out is not None:
+        EVALUATION_FILES.validate_folder(out)
 
     source = instances or default_source()
     selection = Selection(pass_at=pass_at, min_frequency=min_frequency)
-    comparison = compare_methods(source, against, selection)
-    run_comparison(comparison, seed, seeds, processes, out)
+    results = compare_methods(source, against, selection, range(seed, seed + seeds), processes or default_processes())
+
+    print_table(results)
+    if out is not None:
+        files = save_results(results, draw_curves, out)
+        typer.echo(f"Written: {', '.join(map(str, files))}")
 
 
 def generate_command(

@@ -1,11 +1,13 @@
 """What a problem may add to its evaluations. All of it is optional, and no environment or agent needs any of it."""
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
-from allocenv.core.reporting.comparison import Picture
 from allocenv.core.reporting.rows import Column, Row
 from allocenv.core.types import Instance, State
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
 
 BEST_KNOWN = "best_known"  # a published result of this name counts as an entry of `Report.best_known`
 
@@ -38,6 +40,13 @@ class OwnTable(NamedTuple):
     columns: tuple[Column, ...]
     caption: str
     notes: Sequence[str]  # printed below the table
+
+
+class Picture(NamedTuple):
+    """A figure with its caption."""
+
+    caption: str
+    figure: "Figure"
 
 
 class Report(NamedTuple):

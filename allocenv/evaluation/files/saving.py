@@ -5,7 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from allocenv.core.reporting.comparison import Picture
+from allocenv.core.reporting.report import Picture
 from allocenv.evaluation.files.result_files import ANIMATION, FILE, PICTURE, PLANS, REFERENCE_PICTURE, write_results
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.text import markdown_table

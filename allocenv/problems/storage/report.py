@@ -9,8 +9,7 @@ from typing import Any
 import numpy as np
 
 from allocenv.core.reporting.charts import add_legend, panels, plot_lines
-from allocenv.core.reporting.comparison import Picture, leaders
-from allocenv.core.reporting.report import Baselines, OwnTable, Report
+from allocenv.core.reporting.report import Baselines, OwnTable, Picture, Report
 from allocenv.core.reporting.rows import Column, Row, methods_of
 from allocenv.problems.storage.episode import BatchState
 from allocenv.problems.storage.instances.sets import Window, excerpt_of
@@ -26,7 +25,8 @@ MAX_LOAD = 1.05  # slightly above 1, to allow for work that is still queued at t
 QUEUED_LATENCY_US = 100_000
 QUEUED_IOS = 10
 
-ALWAYS_PLOTTED = ("slow_only",)
+ALWAYS_PLOTTED = "slow_only"
+MAX_PLOTTED = 8
 GUARD_SENTENCE = "A guard steps in if an agent does worse than the slow device alone (guard=true)."
 TUNED_SENTENCE = "The row heat keeps its default settings, and each agent those with which it was trained."
 
@@ -106,7 +106,7 @@ def draw(problem: Storage, rows: Sequence[Row]) -> dict[str, Picture]:
     label = rows[0].instance
     first_rows = [row for row in rows if row.instance == label and row.seed == rows[0].seed and row.run == 0]
     stored_curves = {row.method: row.curves[LATENCY_CURVE] for row in first_rows if row.legal}
-    curves = {name: np.array(stored_curves[name]) for name in leaders(rows, ALWAYS_PLOTTED) if name in stored_curves}
+    curves = {name: np.array(stored_curves[name]) for name in _plotted_methods(rows) if name in stored_curves}
     if not curves:
         return {}
 
@@ -124,6 +124,15 @@ def draw(problem: Storage, rows: Sequence[Row]) -> dict[str, Picture]:
 
     caption = f"Latency over {label}, {len(curves)} of {len(methods_of(rows))} methods"
     return {"latency.png": Picture(caption, figure)}
+
+
+def _plotted_methods(rows: Sequence[Row]) -> list[str]:
+    """Return `ALWAYS_PLOTTED` if it was run, and then the best of the other methods."""
+
+    def rank(method: str) -> tuple[bool, float]:
+        return method != ALWAYS_PLOTTED, fmean(row.objective for row in rows if row.method == method)
+
+    return sorted(methods_of(rows), key=rank)[:MAX_PLOTTED]
 
 
 def _with_decision_time(row: Row, window: Window) -> Row:

@@ -1,22 +1,28 @@
-"""Compare methods by accuracy against tokens, and build the results table and the plot."""
+"""`allocenv evaluate voting-curves`: the accuracy of voting methods against their tokens, as a table and a plot."""
 
+import math
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import partial
 from itertools import cycle
+from typing import Any
 
 import numpy as np
 
 from allocenv.core.instances import origin
 from allocenv.core.reporting.charts import COLOURS, GREY, add_legend, panels
-from allocenv.core.reporting.comparison import Comparison, MethodResult, Picture, Progress
+from allocenv.core.reporting.report import Picture
 from allocenv.core.reporting.rows import Column, Row, methods_of
+from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.evaluation import kinds
+from allocenv.evaluation.files.saving import PictureFile, chart_files
+from allocenv.evaluation.results import Results
+from allocenv.evaluation.running.collecting import RowProgress, collect_rows
+from allocenv.evaluation.running.profiling import Usage
 from allocenv.problems.voting.evaluation.curves import (
     BUDGETS,
     METHODS,
     TARGET_BUDGET,
     Curve,
-    VotingMethod,
     mean_curve,
     play_method,
     shuffled_replay,
@@ -26,15 +32,19 @@ from allocenv.problems.voting.instances.samples import SYNTHETIC, Recording
 from allocenv.problems.voting.instances.sets import ORIGINS
 from allocenv.problems.voting.readers.recordings import load_recordings
 from allocenv.problems.voting.selection import METHODS_WITH_SCORES, Selection
+from allocenv.utils.code.provenance import provenance
+from allocenv.utils.display.console import progress_bar, report_console
 from allocenv.utils.display.escaping import chart_text
 from allocenv.utils.display.spelling import parse_names
 from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import fingerprint
+from allocenv.utils.processes.pool import TaskName, local_pool
 
 BASELINE = "self_consistency"  # always run, because it sets the accuracy that the others must reach
 BEST_RULE = "index"
 TABLE_BUDGETS = (2, 4, 8)  # in mean samples per question
 RANKING_BUDGET = 4
+OBJECTIVE = ObjectiveLabel(f"error rate at {RANKING_BUDGET} mean samples per question")
 #: These differ from another method only in their selection, so a plot of many methods leaves them out.
 ABLATIONS = ("weighted_vote", "ttspm_weighted", "index_majority")
 
@@ -52,42 +62,49 @@ NOTE = (
 )
 
 
-def compare_methods(source: str, names: str, selection: Selection) -> Comparison:
-    """Return a comparison of methods, which `allocenv.evaluation` can run.
+def compare_methods(
+    source: str, names: str, selection: Selection, seeds: range = range(1), processes: int = 1
+) -> Results:
+    """Run the methods on the same samples, which count as one instance.
 
     Args:
         source: `synthetic`, a published data set or a file of samples.
         names: comma-separated keys of `METHODS`, or `all` for those that the samples allow.
         selection: the settings of the selection. Each method brings its own `selection.method`.
+        seeds: each gives the samples another order.
+        processes: the number of runs at once.
 
     Raises:
         UserError: a name is unknown, a method needs scores that the samples lack, or the file is invalid.
     """
     recordings = _recordings_of(source)
-    methods = {name: METHODS[name] for name in (BASELINE, *_choose_methods(source, names, recordings))}
+    method_kinds = {BASELINE: kinds.NAIVE}
+    method_kinds |= {name: kinds.RULE for name in _choose_methods(source, names, recordings) if name != BASELINE}
+
+    def run_task(task: TaskName) -> list[dict[str, Any]]:
+        name, seed = task.split("/")
+        return [_run_method(source, recordings, name, selection, int(seed)).to_dict()]
+
+    tasks = [f"{name}/{seed}" for name in method_kinds for seed in seeds]
+    with progress_bar(report_console()) as show_progress, local_pool(run_task, min(processes, len(tasks))) as pool:
+        rows = collect_rows(pool, tasks, RowProgress(show_progress, len(tasks), OBJECTIVE).show_row)
 
     n_questions = len(np.unique(np.concatenate([recording.question_keys for recording in recordings])))
     n_models = len({recording.model for recording in recordings})
-    data = f"{source}: {n_questions} questions, {n_models} model(s), pass@{selection.pass_at}"
-
-    def run(name: str, seed: int, progress: Progress) -> MethodResult:
-        return _run_method(recordings, methods[name], selection, seed, progress)
-
-    return Comparison(
+    return Results(
         problem="voting",
-        data=data,
-        origin=ORIGINS.get(source, origin.SUPPLIED),
-        fingerprints={source: fingerprint(recordings)},
-        objective=f"error rate at {RANKING_BUDGET} mean samples per question",
-        kinds=dict.fromkeys(methods, "rule") | {BASELINE: "naive"},
+        instances=f"{source}: {n_questions} questions, {n_models} model(s), pass@{selection.pass_at}",
+        objective=OBJECTIVE.name,
+        rows=_add_token_ratio(rows),
+        kinds=method_kinds,
         naive=BASELINE,
-        rule=BEST_RULE,
+        rules=(BEST_RULE,),
+        fingerprints={source: fingerprint(recordings)},
+        provenance={**provenance(), "seed": seeds[0]},
+        details={"notes": _caveats(recordings), "selection": selection._asdict()},
         columns=COLUMNS,
         note=NOTE,
-        details={"notes": _caveats(recordings), "selection": selection._asdict()},
-        run=run,
-        draw=partial(_draw_pictures, data, selection.pass_at),
-        complete=_add_token_ratio,
+        origin=ORIGINS.get(source, origin.SUPPLIED),
     )
 
 
@@ -126,22 +143,36 @@ def _caveats(recordings: Sequence[Recording]) -> list[str]:
     return notes
 
 
-def _run_method(
-    recordings: Sequence[Recording], method: VotingMethod, selection: Selection, seed: int, progress: Progress
-) -> MethodResult:
+def _run_method(source: str, recordings: Sequence[Recording], name: str, selection: Selection, seed: int) -> Row:
+    method = METHODS[name]
+
     points = []
-    for position, recording in enumerate(recordings):
-        progress(position / len(recordings))
-        rng = np.random.default_rng([seed, position])  # all methods get the samples in the same orders
-        replay = shuffled_replay(recording, selection._replace(method=method.selection), rng)
-        points.append(play_method(replay, method))
+    with Usage() as usage:
+        for position, recording in enumerate(recordings):
+            rng = np.random.default_rng([seed, position])  # all methods get the samples in the same orders
+            replay = shuffled_replay(recording, selection._replace(method=method.selection), rng)
+            points.append(play_method(replay, method))
 
     curve = mean_curve([recording.dataset for recording in recordings], points)
     metrics = {}
     for budget, accuracy, tokens in zip(BUDGETS, curve.accuracy.tolist(), curve.tokens.tolist(), strict=True):
         metrics[f"accuracy_at_{budget}"] = accuracy
         metrics[f"tokens_at_{budget}"] = tokens
-    return MethodResult(objective=1.0 - metrics[f"accuracy_at_{RANKING_BUDGET}"], decisions=0, metrics=metrics)
+
+    return Row(
+        method=name,
+        instance=source,
+        start=math.nan,
+        objective=1.0 - metrics[f"accuracy_at_{RANKING_BUDGET}"],
+        bound=-math.inf,
+        decisions=0,
+        legal=True,
+        wall=usage.wall,
+        cpu=usage.cpu,
+        seed=seed,
+        peak_mb=usage.peak_mb,
+        metrics=metrics,
+    )
 
 
 def _curve_of(row: Row) -> Curve:
@@ -159,8 +190,12 @@ def _add_token_ratio(rows: Sequence[Row]) -> list[Row]:
     ]
 
 
-def _draw_pictures(title: str, pass_at: int, rows: Sequence[Row]) -> dict[str, Picture]:
-    figure, (axes,) = panels(title)
+def draw_curves(results: Results) -> list[PictureFile]:
+    """Return the plot of each method's accuracy against its tokens."""
+    rows = results.rows
+    pass_at = results.details["selection"]["pass_at"]
+
+    figure, (axes,) = panels(results.instances)
     colours = cycle(COLOURS)
     names = methods_of(rows)
     if len(names) > len(COLOURS):
@@ -180,4 +215,4 @@ def _draw_pictures(title: str, pass_at: int, rows: Sequence[Row]) -> dict[str, P
         xlabel="tokens, in mean samples per question", ylabel="accuracy (%)" if pass_at == 1 else f"pass@{pass_at} (%)"
     )
     add_legend(axes)
-    return {"accuracy_against_tokens.png": Picture("Accuracy against tokens", figure)}
+    return chart_files({"accuracy_against_tokens.png": Picture("Accuracy against tokens", figure)}, results.origin)

@@ -4,7 +4,6 @@ import numpy as np
 import pytest
 
 from allocenv.evaluation.files.result_files import read_results
-from allocenv.evaluation.running.collecting import compare
 from allocenv.problems.voting.evaluation.curves import BUDGETS, METHODS, Curve, Points, mean_curve, play_method
 from allocenv.problems.voting.selection import Selection
 from allocenv.problems.voting.solvers.replay import BudgetSweep
@@ -58,10 +57,19 @@ def test_the_command_compares_all_methods_that_need_no_scores(command_without_sc
     assert (tmp_path / "out" / "accuracy_against_tokens.png").exists()
 
 
+@pytest.mark.slow
+def test_every_method_runs_with_every_seed_and_the_table_has_its_accuracy(command_without_scores, succeeds, tmp_path):
+    succeeds(*command_without_scores, "--against", "index", "--seed", 3, "--seeds", 2, "--processes", 2, "--out", "out")
+
+    runs = [(row.method, row.seed) for row in read_results(tmp_path / "out").rows]
+    assert runs == [("self_consistency", 3), ("self_consistency", 4), ("index", 3), ("index", 4)]
+    assert "| accuracy % at 4 |" in (tmp_path / "out" / "table.md").read_text("utf-8")
+
+
 @pytest.mark.data
 @pytest.mark.slow
 def test_the_savings_on_real_samples():
-    results = compare(compare_methods("boinf", "index,adaptive_consistency_12", Selection()))
+    results = compare_methods("boinf", "index,adaptive_consistency_12", Selection())
     ratios = {row.method: row.metrics["token_ratio"] for row in results.rows}
 
     assert ratios["index"] <= 0.60
