@@ -56,7 +56,7 @@ def _usual_baselines(problem: Storage) -> Baselines:
         rule="heat",
         search="oracle_placement",
         pretrained="two_stage",
-        rivals=("frequency", "s3fifo", "cde"),
+        rivals=("frequency",),
     )
 
 
