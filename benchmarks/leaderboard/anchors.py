@@ -28,7 +28,7 @@ from allocenv.utils.files.io import write_together
 from benchmarks.leaderboard.archives import to_npz
 
 SEARCH_SECONDS = 0.5  # of the counted clock, for each instance
-ROLES = ("handwritten", "usual", "search", "oracle")
+ROLES = ("handwritten", "search", "oracle")
 
 
 def measure(task: Task, track: str, roles: Sequence[str], is_new_version: bool = False) -> Anchors:
@@ -46,7 +46,7 @@ def measure(task: Task, track: str, roles: Sequence[str], is_new_version: bool =
     else:
         validate_anchors_hold(task, track, parts)
 
-    methods = dict(zip(ROLES, (task.handwritten or task.rule, task.usual, task.search, task.oracle), strict=True))
+    methods = dict(zip(ROLES, (task.handwritten or task.rule, task.search, task.oracle), strict=True))
     scores = {
         role: anchors.score(float(baseline_objectives(parts, method, SEARCH_SECONDS).mean()))
         for role, method in methods.items()

@@ -43,7 +43,6 @@ class Anchors:
         naive_objectives: the naive method's objective on each instance, [I].
         rule_objectives: the same of the rule.
         handwritten: the score of the task's best handwritten rule; None on validation sets.
-        usual: the same of its `usual` practice, if it has one.
         search: the same of its `search`.
         oracle: the same of its `oracle`.
         sources: the recording or the instance behind each episode; empty if the episodes are independent.
@@ -57,7 +56,6 @@ class Anchors:
     naive_objectives: Array
     rule_objectives: Array
     handwritten: float | None = None
-    usual: float | None = None
     search: float | None = None
     oracle: float | None = None
     sources: tuple[str, ...] = ()

@@ -78,7 +78,6 @@ class Task:
         naive: the method that scores 0.
         rule: the method that scores 1.
         test_sets: the test set of each track. Not every task has real data.
-        usual: what is usually done in practice, where that is not `naive`.
         handwritten: our best handwritten rule, where `rule` is a trained linear policy.
         search: the best method that we know among those that do not see the future, if one is above the rule.
         oracle: a method that sees the future, or something else that is hidden from agents.
@@ -93,7 +92,6 @@ class Task:
     naive: str
     rule: str
     test_sets: Mapping[str, TestSet]
-    usual: str | None = None
     handwritten: str | None = None
     search: str | None = None
     oracle: str | None = None

@@ -77,7 +77,6 @@ TASKS = (
         decisions=320_000,
         naive="slow_only",
         rule="heat",
-        usual="lru",
         oracle="oracle_placement",
         test_sets={
             SYNTHETIC: TestSet(24, _PLACEMENT, "workstations"),
@@ -91,7 +90,6 @@ TASKS = (
         decisions=320_000,
         naive="no_prefetch",
         rule="linear",
-        usual="lru",
         handwritten="heat",
         oracle="oracle_prefetch",
         test_sets={

@@ -6,6 +6,7 @@ from typing import NamedTuple
 import numpy as np
 from rich.console import Console
 
+from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.suite.scoring.scores import BenchmarkScores
@@ -26,7 +27,6 @@ COLUMN_GAP = 3
 SHORT_LEGEND = (
     "On each task, the naive baseline scores 0 and the reference method scores 1.",
     "Run with --list to see which methods these are.",
-    "Usual practice is the naive baseline, except in storage, where it is an LRU cache.",
     "Use at least four seeds for reliable confidence intervals. See table.md for the other columns.",
 )
 
@@ -140,21 +140,22 @@ def objectives_grid(results: BenchmarkScores, algorithm: str | None = None) -> G
         if anchors.handwritten is None:
             return None
 
+        label = ObjectiveLabel(higher_is_better=anchors.higher_is_better)
         by_hand = anchors.objective(anchors.handwritten)
         own = anchors.objective(float(np.mean(list(results.task_scores(algorithm, task.name).values()))))
         mark = STALE if task.name in results.stale_tasks(algorithm) else ""
 
         rows.append(
             [
-                f"{task.name} {ObjectiveLabel(higher_is_better=anchors.higher_is_better).arrow}",
-                f"{anchors.objective(anchors.usual or 0.0):#.4g}",
+                f"{task.name} {label.arrow}",
+                f"{anchors.objective(0.0):#.4g}",
                 f"{by_hand:#.4g}",
                 f"{mark}{own:#.4g}",
-                f"{100 * (own - by_hand) / abs(by_hand):+.1f}%",
+                format_difference(label.natural(own - by_hand), by_hand),
                 NO_VALUE if anchors.search is None else f"{anchors.objective(anchors.search):#.4g}",
             ]
         )
-    return Grid(["task", "usual practice", "heuristic", algorithm, "vs. heuristic", "search"], rows)
+    return Grid(["task", "naive", "heuristic", algorithm, "vs. heuristic", "search"], rows)
 
 
 def _legend(results: BenchmarkScores) -> list[str]:

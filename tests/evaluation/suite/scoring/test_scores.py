@@ -128,7 +128,7 @@ def test_the_table_of_objectives_has_the_best_algorithms_mean_and_its_difference
     headers, rows = objectives_grid(BenchmarkResults([task], records, anchors={task.name: {SYNTHETIC: anchors}}))
 
     assert "strong" in headers
-    assert rows == [[f"{task.name} ↓", "10.00", "8.000", "5.000", "-37.5%", "2.000"]]
+    assert rows == [[f"{task.name} ↓", "10.00", "8.000", "5.000", "37.5% better", "2.000"]]
 
 
 @pytest.mark.slow
