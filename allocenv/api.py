@@ -22,15 +22,16 @@ from allocenv.evaluation.inputs.baselines import FOR_VERDICT, MAIN, split_own_ru
 from allocenv.evaluation.inputs.setting import Instances, choose_setting
 from allocenv.evaluation.inputs.subjects import Subject, find_subjects
 from allocenv.evaluation.inputs.train_results import all_runs, runs_apart
-from allocenv.evaluation.kinds import BEAM, PRETRAINED, SAMPLED
+from allocenv.evaluation.kinds import BEAM, NAIVE, PRETRAINED, SAMPLED
 from allocenv.evaluation.results import Results, ResultsByProblem
 from allocenv.evaluation.running.folders import folder_beside_runs, folders_in
 from allocenv.evaluation.running.job import EvaluationJob
 from allocenv.evaluation.running.several import plan_jobs, run_jobs
+from allocenv.evaluation.running.watching import N_CANDIDATES, Animation, animate
 from allocenv.evaluation.suite.scoring.results import BenchmarkResults
 from allocenv.problems.registry import built_in
 from allocenv.tools.registry import find_planner, planners_params
-from allocenv.utils.display.console import report_console
+from allocenv.utils.display.console import progress_bar, report_console
 from allocenv.utils.errors import ArgumentError, UserError
 
 if TYPE_CHECKING:
@@ -207,7 +208,6 @@ def evaluate(
     beam: bool = False,
     samples: int | None = None,
     beam_width: int | None = None,
-    animate: bool = False,
     save: bool = False,
     show: bool = False,
     progress: bool = True,
@@ -254,7 +254,6 @@ def evaluate(
         beam: whether each two-stage agent with a critic also gets a row `NAME_beam`, a beam search of `seconds`.
         samples: gives the row `NAME_sampled` with this many episodes, in place of a time limit. The first is greedy.
         beam_width: gives the row `NAME_beam` with this width, in place of a time limit.
-        animate: whether to also save your best agent's first episode as a GIF. Requires `out`.
         save: whether the results of runs go into `~evaluations` in their problem's folder, if there is no `out`.
         show: whether to print the table, even if its files cannot be written.
         progress: whether to show a progress bar.
@@ -277,22 +276,9 @@ def evaluate(
     _validate_counts(limit=limit, seeds=seeds, processes=processes, samples=samples, beam_width=beam_width)
     engine_options = EngineOptions(engine, address, processes)
 
-    if animate and out is None:
-        raise ArgumentError("`animate`: requires `out`, the folder for the animation.")
-
-    if instances is None:
-        instances = TEST
-    elif isinstance(instances, str) and os.path.exists(instances):
-        instances = Path(instances)
-
-    agent_groups = {}
-    if agents is not None:
-        from allocenv.evaluation.inputs.grouping import load_agent_groups
-
-        agent_groups = load_agent_groups(all_runs(agents))
-
-    all_params = {key.removeprefix(PARAMS_PREFIX): value for key, value in {**(params or {}), **more_params}.items()}
-    subjects = find_subjects(all_runs(problem), all_params, instances)
+    instances = _instances_or_test(instances)
+    agent_groups = _agent_groups(agents)
+    subjects = find_subjects(all_runs(problem), _all_params(params, more_params), instances)
 
     requests = ((SAMPLED, sampled, samples), (BEAM, beam, beam_width))
     searches = {search: size for search, is_asked, size in requests if is_asked or size}
@@ -344,7 +330,54 @@ def evaluate(
         folders = folders_in(jobs, _expanded(out))
     elif save:
         folders = list(map(folder_beside_runs, subjects, jobs))
-    return run_jobs(jobs, engine_options, reference, folders, animate, show)
+    return run_jobs(jobs, engine_options, reference, folders, show)
+
+
+def watch(
+    problem: PathLike | Problem,
+    agent: object = None,
+    *,
+    instances: Instances | None = None,
+    frames: int = 21,
+    progress: bool = True,
+    params: Mapping[str, Any] | None = None,
+    **more_params: Any,
+) -> Animation:
+    """Animate an agent beside the naive baseline. A notebook shows the result; elsewhere, call its `save`.
+
+    Both play the first five instances, and the animation shows the one whose difference is nearest to the mean.
+
+    Args:
+        problem: a run, or a folder of runs with one setting, whose best agent is shown. Or a problem, as for
+            `evaluate`: without an `agent`, its pretrained agent is shown, or else its best heuristic.
+        agent: anything that `load` accepts.
+        instances: as for `evaluate`; by default the test set.
+        frames: the most frames. A longer episode skips decisions.
+        progress: whether to show a progress bar.
+        params: problem parameters. They override those of a run.
+        more_params: further problem parameters as keyword arguments, such as `n_pms=10`.
+
+    Raises:
+        UserError: an argument is invalid, the runs have several settings, or the agent finishes no episode.
+    """
+    if frames < 2:
+        raise ArgumentError(f"`frames`: expected at least 2, got {frames}.")
+
+    instances = _instances_or_test(instances)
+    subject, *others = find_subjects(all_runs(problem), _all_params(params, more_params), instances)
+    if others:
+        example = f", such as {next(iter(subject.runs))}" if subject.runs else ""
+        raise UserError(f"These are {1 + len(others)} problems or settings. Name one run or problem{example}.")
+    if subject.runs and agent is not None:
+        raise UserError(f"Name either a run or an agent. For this agent, name the problem, {subject.problem_name}.")
+
+    groups = subject.agent_groups(_agent_groups(agent))
+    params_for_files = partial(_params_for_files, subject)
+    setting = choose_setting(subject.problem, subject.params, instances, N_CANDIDATES, groups, params_for_files)
+    (job,) = plan_jobs([subject], lambda _: EvaluationJob(setting, groups, NAIVE, 1.0, seed=0, seeds=1), reference=None)
+
+    with progress_bar(report_console(force_jupyter=False, quiet=not progress)) as show_progress:
+        return animate(job, frames, show_progress)
 
 
 def benchmark(
@@ -483,6 +516,26 @@ def plan(
 
 def _expanded(path: PathLike) -> Path:
     return Path(os.path.expanduser(path))
+
+
+def _instances_or_test(instances: Instances | None) -> Instances:
+    """Return the instances that an argument stands for. An existing path wins over a set of the same name."""
+    if instances is None:
+        return TEST
+    return Path(instances) if isinstance(instances, str) and os.path.exists(instances) else instances
+
+
+def _agent_groups(agents: object) -> dict[str, list[Agent]]:
+    if agents is None:
+        return {}
+
+    from allocenv.evaluation.inputs.grouping import load_agent_groups  # imports torch
+
+    return load_agent_groups(all_runs(agents))
+
+
+def _all_params(params: Mapping[str, Any] | None, more_params: Mapping[str, Any]) -> dict[str, Any]:
+    return {key.removeprefix(PARAMS_PREFIX): value for key, value in {**(params or {}), **more_params}.items()}
 
 
 def _params_for_files(subject: Subject, problem: Any, given: Collection[str]) -> dict[str, Any]:

@@ -61,7 +61,7 @@ def test_the_guides_run(succeeds, tmp_path, monkeypatch):
         follow(DOCS / "how_to" / f"{name}.md", succeeds)
     follow(DOCS / "reference" / "environments.md", succeeds)
 
-    assert all(Path(name).is_file() for name in ("out/report.html", "out/tables.tex", "watch/episode.gif"))
+    assert all(Path(name).is_file() for name in ("out/report.html", "out/tables.tex", "out/vm.gif"))
 
     listed_files = re.findall(r"^\| `(ablation\S+)`", (DOCS / "how_to" / "train.md").read_text("utf-8"), re.M)
     assert {file.name for file in Path("paper").iterdir()} == set(listed_files)

@@ -12,6 +12,8 @@ import allocenv
 FOLDER = Path(__file__).parents[1] / "notebooks"
 NOTEBOOKS = sorted(FOLDER.glob("*.ipynb"))
 MAX_BYTES = 300_000
+MAX_ANIMATION_BYTES = 600_000
+ANIMATION = re.compile(r"data:image/gif;base64,[\w+/=]+")
 LOCAL_PATH = re.compile(r"(?<!\w)/(home|Users|root|tmp|var|work)/")
 
 
@@ -32,7 +34,9 @@ def test_outputs_are_those_of_one_whole_run_with_real_data(path):
 
 @pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: path.stem)
 def test_outputs_are_small_and_free_of_paths_and_progress(path):
-    assert path.stat().st_size < MAX_BYTES
+    animation_bytes = sum(map(len, ANIMATION.findall(path.read_text("utf-8"))))
+    assert animation_bytes < MAX_ANIMATION_BYTES
+    assert path.stat().st_size - animation_bytes < MAX_BYTES
 
     for output in (output for cell in cells(path, "code") for output in cell["outputs"]):
         texts = [content for kind, content in output.get("data", {}).items() if kind.startswith("text/")]

@@ -30,9 +30,9 @@ def _draw(validation: Validation, problem: Problem, episode: PlayedEpisode | Sol
     """Return the end of an episode as an image, [height, width, 3]; None if only its objective is known."""
     measurement = episode.measurement
     if measurement is None or len(episode.actions) > 0:
-        (figure,) = figures_along(problem, validation.instances[0], episode.actions, max_figures=1)
-    elif measurement.render_figure is not None:
-        figure = measurement.render_figure()
+        (figure,) = figures_along(problem, validation.instances[0], episode.actions, fractions=[1.0])
+    elif measurement.figures_at is not None:
+        (figure,) = measurement.figures_at([1.0])
     else:
         return None
 

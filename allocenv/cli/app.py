@@ -20,6 +20,7 @@ from allocenv.cli.list import list_command
 from allocenv.cli.train import train_command
 from allocenv.cli.tune import tune_command
 from allocenv.cli.vote import vote_command
+from allocenv.cli.watch import watch_command
 from allocenv.core.solving.clock import ended_by_interrupt
 from allocenv.utils.code.trust import trust_code
 from allocenv.utils.errors import ArgumentError, UserError, WriteError, is_bug, one_line, reason_of
@@ -30,7 +31,7 @@ GROUP_EPILOG = "For the details and options of a command, add --help after its n
 
 #: A keyword argument in the message of an `ArgumentError`, such as `out` or `engine='ray'`.
 _KEYWORD_ARGUMENT = re.compile(
-    r"`(?P<name>address|against|agents|animate|beam|budget|compare|engine|export|leaderboard|"
+    r"`(?P<name>address|against|agents|beam|budget|compare|engine|export|leaderboard|"
     r"limit|out|processes|quick|real|reference|resume|rule|sampled|seconds|seed|seeds|tasks|validation|widen)"
     r"(?:='(?P<value>\w+)'|(?P<is_off>=False))?`"
 )
@@ -83,6 +84,7 @@ app.command("train")(train_command)
 app.command("benchmark")(benchmark_command)
 app.command("tune")(tune_command)
 app.command("compare")(compare_command)
+app.command("watch")(watch_command)
 app.command("list")(list_command)
 app.command("vote")(vote_command)
 app.command("compile")(compile_command)

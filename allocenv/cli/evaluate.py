@@ -36,7 +36,6 @@ def evaluate_episodes(
     address: options.Address = None,
     reference: options.Reference = None,
     out: options.Out = None,
-    animate: options.Animate = False,
 ) -> None:
     """Compare heuristics, search, exact solvers and agents on fixed instances.
 
@@ -61,7 +60,6 @@ def evaluate_episodes(
         beam=beam,
         samples=samples,
         beam_width=beam_width,
-        animate=animate,
         save=True,
         show=True,
         processes=processes,

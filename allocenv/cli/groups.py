@@ -14,7 +14,19 @@ from allocenv.problems.registry import PROBLEMS, REGISTRY, split_form
 from allocenv.tools.registry import validate_can_plan
 
 HELP_SECTIONS = {
-    "Commands": ("train", "evaluate", "compare", "tune", "benchmark", "list", "data", "check", "export", "compile"),
+    "Commands": (
+        "train",
+        "evaluate",
+        "watch",
+        "compare",
+        "tune",
+        "benchmark",
+        "list",
+        "data",
+        "check",
+        "export",
+        "compile",
+    ),
     "Commands for operators": ("plan", "vote"),
 }
 

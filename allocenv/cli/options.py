@@ -80,9 +80,6 @@ Sampled = Annotated[
 ]
 Samples = Annotated[int | None, typer.Option(min=1, help="As --sampled, with this many episodes and no time limit.")]
 BeamWidth = Annotated[int | None, typer.Option(min=1, help="As --beam, with this width and no time limit.")]
-Animate = Annotated[
-    bool, typer.Option("--animate", help="With --out: also animate a typical episode of your best agent (GIF).")
-]
 
 
 def parse_settings(

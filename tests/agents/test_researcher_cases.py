@@ -123,7 +123,6 @@ def test_a_missing_gpu_is_an_error(fails, monkeypatch):
         ("train vm/vmr2l --init vm_vmr2l --set agent_params.width=16", "has shape (64,), expected (32,)"),
         ("train dqn_small.toml --set agent=stable_baselines3:SAC", "only supports"),
         ("train task/preassign --set train.device=cuda", "preassign does not use it"),
-        ("evaluate vm --animate", "--animate: requires --out"),
         ("evaluate vm --instances odd --set n_pms=10", "n_pms=10 has no effect"),
         ("evaluate missions --instances technicians --set n_tasks=4", "n_tasks=4 has no effect"),
         ("evaluate vm --agent storage_two_stage", "problem: found 'storage', expected 'vm'"),

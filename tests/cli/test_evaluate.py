@@ -68,18 +68,6 @@ def test_storage_and_budget_take_the_common_options_of_evaluate(cli):
         assert re.search(rf"{problem}, test-v\d+: 1 instance", out)
 
 
-@pytest.mark.slow
-def test_an_evaluation_animates_an_episode(cli, tmp_path):
-    from PIL import Image
-
-    small = ("--set", "n_pms=12", "--set", "max_moves=5", "--limit", 1, "--against", "greedy")
-    assert cli("evaluate", "vm", *small, "--animate", "--out", "here")[0] == 0
-
-    with Image.open(tmp_path / "here" / "episode.gif") as animation:
-        assert 2 <= animation.n_frames <= 6
-        assert min(animation.size) > 100
-
-
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [

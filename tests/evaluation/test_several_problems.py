@@ -5,6 +5,7 @@ import shlex
 from pathlib import Path
 
 import pytest
+from matplotlib.figure import Figure
 
 import allocenv
 from allocenv.evaluation.files.result_files import read_results
@@ -158,16 +159,29 @@ def test_the_finished_problems_are_shown_if_a_later_one_is_stopped(runs, monkeyp
 # Pictures
 
 
-def test_the_picture_and_every_frame_show_the_users_agent_although_an_oracle_is_better(runs, tmp_path, titles):
-    options = {"against": "rule,oracle_rates", "limit": 1, "out": tmp_path}
-    results = allocenv.evaluate(runs / "budget", **options, animate=True)
-    *of_agent, of_rule = titles
+def test_the_pictures_show_the_users_agent_beside_the_naive_baseline_although_others_are_better(runs, tmp_path, titles):
+    results = allocenv.evaluate(runs / "budget", against="naive,rule,oracle_rates", limit=1, out=tmp_path)
 
     assert results.to_pandas().index[0] != "maskable_ppo"
-    assert len(of_agent) > 1
-    assert set(of_agent) == {"maskable_ppo (your agent) on test-0; synthetic data"}
-    assert of_rule == "value_per_token (best heuristic) on test-0; synthetic data"
-    assert list(read_results(tmp_path).pictures) == ["picture.png", "episode.gif", "reference.png"]
+    assert titles == [
+        "maskable_ppo (your agent) on test-0; synthetic data",
+        "equal_8 (naive) on test-0; synthetic data",
+    ]
+    assert list(read_results(tmp_path).pictures) == ["picture.png", "baseline.png"]
+
+
+def test_the_pictures_are_taken_in_mid_episode(tmp_path, monkeypatch):
+    moves_drawn = []
+
+    def record_moves(problem, state, row):
+        moves_drawn.append(state.model.n_moves[row])
+        return Figure()
+
+    monkeypatch.setattr(allocenv.PROBLEMS["vm"], "render_figure", record_moves)
+    results = allocenv.evaluate("vm", against="look_ahead", limit=1, out=tmp_path, n_pms=12, max_moves=5)
+
+    assert len(results.plan("look_ahead", "test-0")) == 5
+    assert moves_drawn == [3]
 
 
 def test_an_oracle_that_is_drawn_says_so(tmp_path, titles):
@@ -183,5 +197,5 @@ def test_storage_draws_its_compiled_agent_and_its_rule_which_takes_no_actions(ru
     assert len(results.plan("maskable_ppo-seed0", label)) > 0
     assert titles == [
         f"maskable_ppo-seed0 (your agent) on {label}; synthetic data",
-        f"heat (best heuristic) on {label}; synthetic data",
+        f"heat (heuristic) on {label}; synthetic data",
     ]

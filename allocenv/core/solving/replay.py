@@ -1,7 +1,6 @@
 """Replaying a plan in the environment, which is the sole authority on its legality and its objective."""
 
-import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -33,20 +32,20 @@ def replay(problem: Problem, instance: Instance, actions: IntArray) -> Replay:
     return _replay_in_batch(problem, instance, actions)
 
 
-def figures_along(problem: Problem, instance: Instance, actions: IntArray, max_figures: int) -> Iterator["Figure"]:
-    """Yield figures of an episode with these actions [n, 2], at even distances. The last shows its end."""
-    earlier_steps = range(0)
-    if max_figures > 1:
-        steps_per_figure = max(1, math.ceil(len(actions) / (max_figures - 1)))
-        earlier_steps = range(0, len(actions), steps_per_figure)
-
+def figures_along(
+    problem: Problem, instance: Instance, actions: IntArray, fractions: Sequence[float]
+) -> Iterator["Figure"]:
+    """Yield a figure after each of these fractions of the actions [n, 2]. The fractions must not decrease."""
     batch = Batch(problem, 1)
     batch.load([instance])
-    for step, action in enumerate(actions):
-        if step in earlier_steps:
-            yield problem.render_figure(batch.state, 0)
-        batch.step(action[None])
-    yield problem.render_figure(batch.state, 0)
+
+    n_played = 0
+    for fraction in fractions:
+        n_actions = round(fraction * len(actions))
+        for action in actions[n_played:n_actions]:
+            batch.step(action[None])
+        n_played = n_actions
+        yield problem.render_figure(batch.state, 0)
 
 
 def _replay_in_batch(problem: Problem, instance: Instance, actions: IntArray) -> Replay:

@@ -1,6 +1,6 @@
 """The interface of solvers, which plan for one instance within a time limit."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol, TypeAlias
@@ -23,7 +23,7 @@ class Measurement(NamedTuple):
     curves: Mapping[str, Sequence[float]]  # as `Report.curves`
     past: Array  # what happened before the part of the instance that `Problem.resample_future` changes
     total_reward: float | None = None  # the sum of the rewards that the environment gives for such an episode
-    render_figure: Callable[[], "Figure"] | None = None  # draws the end of an episode that has no actions
+    figures_at: Callable[[Sequence[float]], Iterator["Figure"]] | None = None  # as `figures_along`, without actions
 
 
 class Replay(NamedTuple):

@@ -29,9 +29,8 @@ from allocenv.utils.validation import convert
 FORMAT = "allocenv-results-4"
 FILE = "results.json"
 PLANS = "plans.npz"
-PICTURE = "picture.png"  # the end of an agent's episode
-REFERENCE_PICTURE = "reference.png"  # that of the best rule, on the same instance
-ANIMATION = "episode.gif"
+PICTURE = "picture.png"  # an agent in mid-episode
+BASELINE_PICTURE = "baseline.png"  # the naive baseline, on the same instance
 
 # JSON has neither NaN nor infinity, so these values are stored as null.
 _NULL_VALUES = {

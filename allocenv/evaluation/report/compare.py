@@ -22,6 +22,7 @@ from allocenv.evaluation.report.charts import CurveGroup, LearningCurve, learnin
 from allocenv.evaluation.report.curves import CSV_HEADER, StoredRun, curves_csv, learning_curves, read_training
 from allocenv.evaluation.report.html import SavedEvaluation, TuningTrials, render_report
 from allocenv.evaluation.report.merging import merge_comparable
+from allocenv.evaluation.running.watching import Animation
 from allocenv.evaluation.tables.latex import latex_table
 from allocenv.evaluation.tables.overview import print_evaluations
 from allocenv.evaluation.tables.text import markdown_table, print_table
@@ -45,7 +46,12 @@ class _FolderContents:
 
 
 def compare_folders(
-    folders: Sequence[Path], reference: str | None, html: Path, markdown: Path | None, latex: Path | None
+    folders: Sequence[Path],
+    reference: str | None,
+    html: Path,
+    markdown: Path | None,
+    latex: Path | None,
+    animation: Animation | None = None,
 ) -> None:
     """Print the tables, and write the HTML report and the optional files.
 
@@ -57,6 +63,7 @@ def compare_folders(
         html: the output path of the report, `NAME.html`. Any curves also go into `NAME_curves.pdf` and `.csv`.
         markdown: an optional output path for the evaluation tables as Markdown.
         latex: an optional output path for the evaluation tables as LaTeX.
+        animation: an animation for the top of the report.
 
     Raises:
         UserError: no folder can be read, a table has no evaluation, or the reference is not among the methods.
@@ -74,7 +81,7 @@ def compare_folders(
     methods = {method for evaluation in evaluations for method in evaluation.results.methods}
     validate_reference(reference, sorted(methods))
 
-    files: dict[Path, str | bytes] = {html: render_report(evaluations, curves, reference, contents.searches)}
+    files: dict[Path, str | bytes] = {html: render_report(evaluations, curves, reference, contents.searches, animation)}
     if curves:
         files |= _curve_files(curves, html)
     if markdown is not None:

@@ -91,7 +91,6 @@ def run_evaluation(
     engine: EngineOptions,
     reference: str | None,
     out: Path | None,
-    animate: bool,
     on_results: Callable[[Results], None],
 ) -> Results:
     """Run a job and return its results. `allocenv.evaluate` describes the arguments.
@@ -139,7 +138,7 @@ def run_evaluation(
     on_results(results)
     if out is not None:
         finished.write()
-        save_results(results, functools.partial(draw_pictures, runner, animate), out)
+        save_results(results, functools.partial(draw_pictures, runner), out)
         finished.remove()
     if cache is not None:
         cache.remove()

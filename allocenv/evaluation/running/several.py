@@ -48,7 +48,6 @@ def run_jobs(
     engine: EngineOptions,
     reference: str | None,
     folders: Sequence[Path | None],
-    animate: bool,
     show: bool,
 ) -> Results | ResultsByProblem:
     """Run the jobs one after another, each with its output folder. `allocenv.evaluate` describes the arguments."""
@@ -66,7 +65,7 @@ def run_jobs(
 
     try:
         for prepared, folder in zip(prepared_jobs, folders, strict=True):
-            run_evaluation(prepared, engine, reference, folder, animate, on_results)
+            run_evaluation(prepared, engine, reference, folder, on_results)
     finally:
         if show and len(jobs) > 1 and finished:
             print_evaluations(console, finished)

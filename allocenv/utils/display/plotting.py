@@ -60,6 +60,13 @@ def to_pixels(figure: "Figure") -> NDArray[np.uint8]:
     return rgba[..., :3].copy()
 
 
+def side_by_side(images: Sequence[NDArray[np.uint8]]) -> NDArray[np.uint8]:
+    """Return the images, each [height, width, 3], in one row. Lower ones are padded with white."""
+    height = max(len(image) for image in images)
+    padded = [np.pad(image, ((0, height - len(image)), (0, 0), (0, 0)), constant_values=255) for image in images]
+    return np.hstack(padded)
+
+
 def to_gif(frames: Sequence[NDArray[np.uint8]], milliseconds: int) -> bytes:
     """Return the frames, each [height, width, 3], as a looping GIF that rests on the last one."""
     from PIL import Image

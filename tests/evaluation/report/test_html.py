@@ -12,7 +12,7 @@ from matplotlib.figure import Figure
 from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.evaluation import kinds
-from allocenv.evaluation.files.result_files import PICTURE, REFERENCE_PICTURE
+from allocenv.evaluation.files.result_files import BASELINE_PICTURE, PICTURE
 from allocenv.evaluation.report.charts import CurveGroup, LearningCurve
 from allocenv.evaluation.report.html import SavedEvaluation, render_report
 from allocenv.evaluation.results import Results
@@ -112,7 +112,7 @@ def random_results(problem, seed):
         warnings={"peek": "READS THE FUTURE"},
         fingerprints={label: f"{index:016x}" for index, label in enumerate(labels)},
         provenance={"command": f"allocenv evaluate {problem}", "machine": "2 x something", "seed": 0},
-        pictures={PICTURE: "The agent on i0.", REFERENCE_PICTURE: "The rule on i0."},
+        pictures={PICTURE: "The agent on i0.", BASELINE_PICTURE: "The rule on i0."},
     )
 
 
@@ -120,7 +120,7 @@ def random_results(problem, seed):
 def report(tmp_path_factory):
     """The file of a report on four evaluations and one training run."""
     folder = tmp_path_factory.mktemp("report")
-    for name in (PICTURE, REFERENCE_PICTURE):
+    for name in (PICTURE, BASELINE_PICTURE):
         Figure(figsize=(6, 3)).savefig(folder / name)
 
     evaluations = [SavedEvaluation(random_results(problem, seed), folder) for seed, problem in enumerate(PROBLEMS)]

@@ -1,9 +1,9 @@
 """Policies that replay a trace in compiled code, as methods of the common evaluation."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 import numpy as np
 
@@ -25,6 +25,9 @@ from allocenv.problems.storage.simulator.simulation import Replayer, Simulation
 from allocenv.problems.storage.simulator.system import System
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.errors import UserError
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
 
 #: (trace, system, seed) -> a policy for one replay. It may train on the first half of the trace.
 ReplayerFactory: TypeAlias = Callable[[Trace, System, int], Replayer]
@@ -49,12 +52,8 @@ class ReplayPolicy(SimulatedPolicy):
         if not window.is_replay:
             raise UserError("Expected a replay of a trace, got a training window. Use `instances.sets.replay_of`.")
 
-        trace = with_room_to_prefetch(window.trace) if self.prefetches else window.trace
-        trace = trace.part(0, window.end)
-        system = problem.systems[window.system]
-        replayer = self.make(trace, system, self.seed)
-
-        simulation = Simulation(trace, system, self.seed)
+        simulation, replayer = self._start(problem, window)
+        trace = simulation.trace
         simulation.run(replayer, window.measure_from)
         simulation.measure_from_here()
         simulation.run(replayer)
@@ -68,11 +67,32 @@ class ReplayPolicy(SimulatedPolicy):
 
         slow_only_us = slow_only_latency_us(trace.requests, simulation.compiled_system)[window.measure_from :].sum()
         saved_us = float(slow_only_us) - metrics["cost_us"] * len(latencies)
-        is_migration = problem.mode == "migration"
         return Measurement(
             metrics=metrics,
             curves=latency_curve(segment_latency, len(latencies)),
             past=simulation.latency[: window.future_from],
-            total_reward=saved_us / system.devices[-1].random_read_us,
-            render_figure=partial(render_figure, trace.requests, simulation.state, 0, window.end, is_migration),
+            total_reward=saved_us / simulation.system.devices[-1].random_read_us,
+            figures_at=partial(self._figures_at, problem, window),
         )
+
+    def _start(self, problem: Storage, window: Window) -> tuple[Simulation, Replayer]:
+        trace = with_room_to_prefetch(window.trace) if self.prefetches else window.trace
+        trace = trace.part(0, window.end)
+        system = problem.systems[window.system]
+
+        replayer = self.make(trace, system, self.seed)
+        return Simulation(trace, system, self.seed), replayer
+
+    def _figures_at(self, problem: Storage, window: Window, fractions: Sequence[float]) -> Iterator["Figure"]:
+        """Serve the window again, and yield a figure after each of these fractions of its requests."""
+        simulation, replayer = self._start(problem, window)
+        is_migration = problem.mode == "migration"
+
+        for fraction in fractions:
+            n_requests = round(fraction * window.end)
+            if simulation.next_request < window.measure_from <= n_requests:
+                simulation.run(replayer, window.measure_from - simulation.next_request)
+                simulation.measure_from_here()
+
+            simulation.run(replayer, n_requests - simulation.next_request)
+            yield render_figure(simulation.trace.requests, simulation.state, 0, window.end, is_migration)

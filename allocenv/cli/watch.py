@@ -1,0 +1,34 @@
+"""`allocenv watch`."""
+
+import re
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+import allocenv
+from allocenv.cli import options
+from allocenv.utils.display.console import print_lines, report_console
+from allocenv.utils.errors import UserError
+
+DEFAULT_FOLDER = Path("out")
+_NOT_IN_FILE_NAME = re.compile(r"[^\w.,=-]")
+
+
+def watch_command(
+    problem: Annotated[
+        str, typer.Argument(metavar="PROBLEM|RUN", help="A run, or a problem for its pretrained agent.")
+    ],
+    agent: Annotated[str | None, typer.Option(help=f"Another agent for the problem: {options.AGENT_SOURCES}.")] = None,
+    instances: options.Instances = None,
+    set_: options.Params = None,
+    out: Annotated[Path | None, typer.Option(help="The GIF file (default: out/PROBLEM.gif).")] = None,
+) -> None:
+    """Animate an agent beside the naive baseline, on a typical test instance."""
+    if out is not None and out.suffix.lower() != ".gif":
+        raise UserError(f"--out: expected a file name that ends in .gif, got {out}.")
+
+    animation = allocenv.watch(problem, agent, instances=instances, params=options.parse_settings(set_))
+    file = out or DEFAULT_FOLDER / f"{_NOT_IN_FILE_NAME.sub('-', animation.name)}.gif"
+    animation.save(file)
+    print_lines(report_console(), [animation.caption, f"Written: {file}"])
