@@ -61,16 +61,16 @@ NAVIGATION = {
         "Notebook: quickstart <notebooks/01_quickstart>",
         "Notebook: a new problem <notebooks/06_your_own_problem>",
     ],
-    "How-to guides": [
-        *pages("how_to", "train", "monitor", "load", "evaluate", "deploy", "change_one_thing", "own_network"),
-        *pages("how_to", "benchmark", "benchmark_files", "recorded_data", "fast_problems", "ray", "compile"),
-    ],
     "Environments": [
         *(f"{TITLES[name]} <{page}>" for page, name in PROBLEM_OF_PAGE.items()),
         "Notebook: VMs <notebooks/02_vm_rescheduling>",
         "Notebook: storage <notebooks/03_hybrid_storage>",
         "Notebook: tasks <notebooks/04_task_allocation>",
         "Notebook: budgets <notebooks/05_reasoning_budget>",
+    ],
+    "How-to guides": [
+        *pages("how_to", "train", "monitor", "load", "evaluate", "deploy", "change_one_thing", "own_network"),
+        *pages("how_to", "benchmark", "benchmark_files", "recorded_data", "fast_problems", "ray", "compile"),
     ],
     "Results": [
         "docs/results/README",

@@ -20,12 +20,14 @@ SHORTER = {
     "train vm/vmr2l_plain": f"{SHORT_TRAINING} --set params.n_pms=10",
     "train task/preassign": f"{SHORT_TRAINING} --set train.n_envs=2",
     "plan vm": "--seconds 0.5",
+    "evaluate vm": "--limit 1",
+    "evaluate task": "",
     "evaluate storage": "--set max_requests=3000",
     "evaluate missions": "--limit 1 --seconds 0.05",
     "evaluate budget": "--limit 1",
     "evaluate voting-curves": "",
 }
-REAL_DATA = ("cloudphysics", "dcmrta", "heteromrta", "boinf", "math")
+REAL_DATA = ("t1", "published", "cloudphysics", "dcmrta", "heteromrta", "boinf", "math")
 
 
 def with_marks(command):
@@ -48,6 +50,13 @@ def test_the_table_names_every_founding_method():
 
     assert [method for method in methods if method not in TABLE] == []
     assert len(COMMANDS) >= TABLE.count("\n") - 1  # at least one in each row below the header
+
+
+def test_every_evaluation_has_the_naive_baseline_and_the_best_heuristic():
+    evaluations = [command for command in COMMANDS if command.startswith("evaluate")]
+    with_baselines = re.compile(r"--against (naive,rule|self_consistency,index|all)\b")
+
+    assert [command for command in evaluations if not with_baselines.search(command)] == []
 
 
 @pytest.mark.slow

@@ -10,12 +10,11 @@ import pytest
 
 import allocenv
 from allocenv.cli.app import app
+from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.files.result_files import read_results
-from allocenv.evaluation.suite.scoring.tables import ranking_grid
-from allocenv.evaluation.suite.task import REAL, SYNTHETIC
 from allocenv.problems.registry import REGISTRY
 from benchmarks.leaderboard import run as leaderboard
-from benchmarks.pages import front_page, readme_table, recorded_systems
+from benchmarks.pages import front_page, papers, readme_table, recorded_systems
 from benchmarks.pages.marks import ROOT, STORED, problem_pages, replace_table
 from benchmarks.pages.tables import stored_arguments, table_names, table_of
 from benchmarks.smollm import report as smollm
@@ -150,21 +149,31 @@ def test_the_best_heuristic_on_a_recorded_system_has_its_stored_result(name):
     assert results.rows[0].objective == pytest.approx(figures["methods"][heuristic]["costs"][0])
 
 
-def test_the_table_of_the_readme_is_what_the_stored_figures_give():
-    assert f"<!-- results:start -->\n{readme_table.table()}<!-- results:end -->" in (ROOT / "README.md").read_text(
-        "utf-8"
-    )
+def test_the_tables_of_the_readme_are_what_the_stored_figures_give():
+    tables = readme_table.tables() | {(ROOT / "README.md", "papers"): papers.table()}
+
+    for (page, name), table in tables.items():
+        assert f"<!-- {name}:start -->\n{table}<!-- {name}:end -->" in page.read_text("utf-8")
+
+
+@pytest.mark.parametrize(
+    ("interval", "text"),
+    [((-0.4, -0.9, 0.1), "tie"), ((3, -4, 10), "3.0% ± 7.0 worse*"), ((-0.5, -0.7, -0.3), "0.5% ± 0.2 better")],
+)
+def test_the_readme_says_tie_only_where_the_data_shows_one(interval, text):
+    assert readme_table.difference_or_tie(Interval(*interval), heuristic_cost=100.0) == text
+
+
+@pytest.mark.data
+@pytest.mark.long
+@pytest.mark.parametrize("rebuilds", papers.EVALUATIONS, ids=lambda rebuilds: rebuilds.problem)
+def test_the_papers_methods_have_their_stored_results(rebuilds):
+    stored = json.loads(papers.FIGURES_FILE.read_text("utf-8"))[rebuilds.problem]
+
+    # Online learners amplify the differences in rounding between processors.
+    assert papers.measure(rebuilds)["costs"] == pytest.approx(stored["costs"], rel=0.05)
 
 
 def test_the_leaderboard_has_every_seed_of_every_algorithm():
     seed_counts = [len(scores) for scores in leaderboard.stored_results().scores().values()]
     assert seed_counts == [leaderboard.N_SEEDS] * len(leaderboard.ALGORITHMS)
-
-
-@pytest.mark.slow
-def test_the_front_page_quotes_the_scores_of_the_leaderboard():
-    results = leaderboard.stored_results()
-
-    for track, words in ((SYNTHETIC, "on synthetic data"), (REAL, "on public data")):
-        (score,) = (mean for name, _, mean, *_ in ranking_grid(results, track).rows if name.startswith("two_stage"))
-        assert f"{score.split()[0]} {words}" in (ROOT / "README.md").read_text("utf-8")

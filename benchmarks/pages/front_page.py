@@ -4,11 +4,12 @@ python -m benchmarks.pages.front_page
 """
 
 import json
-from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.evaluation.analysis.summary import summarize
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.suite.files import leaderboard_records
 from allocenv.evaluation.suite.scoring.results import BenchmarkResults
@@ -31,14 +32,13 @@ class OutsideData(NamedTuple):
     handwritten: str
     search: str | None = None
     agent: str = "two_stage"
-    usual: str | None = None  # by default, the naive method
 
 
 OUTSIDE_DATA = (
     OutsideData("ByteDance's cluster, with simulated changes", "vm-instances", "look_ahead", "planner"),
     OutsideData("Alibaba's GPU pods, placed by us", "vm-openb", "look_ahead"),
-    OutsideData("block traces: placement", "storage-real", "heat", usual="lru"),
-    OutsideData("block traces: migration", "storage-real-migration", "heat", agent="migration", usual="lru"),
+    OutsideData("block traces: placement", "storage-real", "heat"),
+    OutsideData("block traces: migration", "storage-real-migration", "heat", agent="migration"),
     OutsideData("DCMRTA's generated missions", "missions-dcmrta", "hardest_first", "annealing"),
     OutsideData("HeteroMRTA's generated missions", "missions-heteromrta", "hardest_first", "annealing"),
     OutsideData("taking aircraft apart", "missions-aircraft", "critical_path", "annealing"),
@@ -54,7 +54,7 @@ def tables() -> dict[tuple[Path, str], str]:
     grids = {
         "objectives": _objectives_grid(results),
         "outside_data": (
-            ["data", "objective", "usual practice", "heuristic", "our agent", "search", "agent against heuristic"],
+            ["data", "objective", "naive", "heuristic", "our agent", "search", "agent vs. heuristic"],
             [_outside_row(data) for data in OUTSIDE_DATA],
         ),
         "ranking": (["algorithm", "synthetic data", "public data"], _ranking_rows(results)),
@@ -69,11 +69,11 @@ def _objectives_grid(results: BenchmarkResults) -> tuple[list[str], list[list[st
 
     rows = []
     for task in TASKS:
-        usual, handwritten, agent, _, search = agent_rows[task.name]
+        naive, handwritten, agent, _, search = agent_rows[task.name]
         _, _, linear, _, _ = linear_rows[task.name]
         label = _label(ObjectiveLabel.of(make_problem(task.problem, **task.params)))
-        rows.append([task.name, label, usual, handwritten, linear, agent, search])
-    return ["task", "objective", "usual practice", "heuristic", "trained linear policy", "our agent", "search"], rows
+        rows.append([task.name, label, naive, handwritten, linear, agent, search])
+    return ["task", "objective", "naive", "heuristic", "trained linear policy", "our agent", "search"], rows
 
 
 def _objective_rows(results: BenchmarkResults, algorithm: str) -> dict[str, list[str]]:
@@ -84,11 +84,15 @@ def _objective_rows(results: BenchmarkResults, algorithm: str) -> dict[str, list
 
 def _outside_row(data: OutsideData) -> list[str]:
     results = read_results(STORED / data.evaluation)
-    table = replace(results, details={**results.details, "reference": data.handwritten}).to_pandas()
+    summaries = {summary.method: summary for summary in summarize(results, data.handwritten)}
+    label = results.objective_label
 
-    methods = (data.usual or results.naive, data.handwritten, data.agent, data.search)
-    cells = [NO_VALUE if method is None else _number(table.objective[method]) for method in methods]
-    return [data.title, _label(results.objective_label), *cells, table.verdict[data.agent]]
+    methods = (results.naive, data.handwritten, data.agent, data.search)
+    cells = [
+        NO_VALUE if method is None else _number(label.natural(summaries[method].objective.mean)) for method in methods
+    ]
+    difference = format_difference(summaries[data.agent].difference, summaries[data.handwritten].objective.mean)
+    return [data.title, _label(label), *cells, difference]
 
 
 def _ranking_rows(results: BenchmarkResults) -> list[list[str]]:

@@ -1,6 +1,6 @@
-"""Write the README's table of results, in which each of the four problems has a row.
+"""Write the README's table of results, and its longer form on the first page of results.
 
-python -m benchmarks.pages.readme_table                      # write it from the stored figures
+python -m benchmarks.pages.readme_table                      # write them from the stored figures
 python -m benchmarks.pages.readme_table FOLDER [PROBLEM...]  # first train and evaluate, for over an hour
 
 The runs have the default configs and fresh seeds. A run that is already in the folder is not repeated.
@@ -8,30 +8,45 @@ The runs have the default configs and fresh seeds. A run that is already in the 
 
 import argparse
 import json
-from collections.abc import Sequence
 from pathlib import Path
 from statistics import fmean
-from typing import Any
+from typing import Any, NamedTuple
 
 import allocenv
 from allocenv.core.reporting.decimals import format_number
+from allocenv.core.reporting.differences import NOT_SIGNIFICANT, format_difference
 from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.core.reporting.statistics import Interval
+from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.summary import best_rule, summarize, values_by_run
 from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.code.provenance import provenance
 from allocenv.utils.files.io import write_atomically
 from benchmarks.leaderboard.cells import fresh_seeds
+from benchmarks.pages.front_page import RESULTS_PAGE
 from benchmarks.pages.marks import ROOT, STORED, replace_table
+from benchmarks.pages.recorded_systems import agents_difference
 
 FIGURES_FILE = STORED / "readme.json"
 N_SEEDS = {"two_stage": 5, "maskable_ppo": 3}
+AGENTS = (*N_SEEDS, kinds.PRETRAINED)
+MAX_TIE = 0.01  # a difference is a tie only if its interval rules out this share of the heuristic's result
 
-#: The name of each problem's objective, and the decimals that it is shown with.
-OBJECTIVES = {
-    "vm": ("fragment rate", 3),
-    "storage": ("relative latency", 2),
-    "task": ("net value", 1),
-    "budget": ("value per 100 rollouts", 2),
+
+class ShownProblem(NamedTuple):
+    """A row of the tables."""
+
+    title: str
+    objective: str
+    decimals: int
+    recorded_system: str  # a table of `recorded_systems`
+
+
+PROBLEMS = {
+    "vm": ShownProblem("VM rescheduling", "fragment rate", 3, "google-chunks"),
+    "storage": ShownProblem("Hybrid storage", "relative latency", 2, "hosting-placement"),
+    "task": ShownProblem("Task allocation", "net value", 1, "san-francisco"),
+    "budget": ShownProblem("Reasoning budget", "value per 100 rollouts", 2, "smollm"),
 }
 
 
@@ -62,65 +77,94 @@ def measure(problem: str, folder: Path, processes: int | None) -> dict[str, Any]
     }
 
 
-def table() -> str:
-    """Return the table of the stored figures, followed by the command that repeats them."""
+def tables() -> dict[tuple[Path, str], str]:
+    """Return each table by its page and the name of its marks."""
     stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))
-    headers = ["problem", "objective", "naive", "heuristic", "two_stage", "vs. heuristic", "MaskablePPO"]
-    rows = [_row(problem, stored[problem]) for problem in OBJECTIVES]
+    return {(ROOT / "README.md", "results"): _short_table(stored), (RESULTS_PAGE, "defaults"): _long_table(stored)}
 
-    figures = stored["vm"]
-    command = f"allocenv train {' '.join(OBJECTIVES)} --seed {figures['first_seed']} --seeds {N_SEEDS['two_stage']}"
+
+def difference_or_tie(difference: Interval, heuristic_cost: float) -> str:
+    """Return a difference of costs as `format_difference` does, or `tie`. Too little data is not a tie."""
+    text = format_difference(difference, heuristic_cost)
+    is_small = max(-difference.low, difference.high) <= MAX_TIE * abs(heuristic_cost)
+    return "tie" if is_small and text.endswith(NOT_SIGNIFICANT) else text
+
+
+def _short_table(stored: dict[str, Any]) -> str:
+    headers = ["problem", "simulated: vs. naive", "simulated: vs. best heuristic", "recorded: vs. best heuristic"]
+
+    rows = []
+    for problem, shown in PROBLEMS.items():
+        figures = stored[problem]
+        naive_cost = _cost(figures, figures["naive"])
+        rows.append(
+            [
+                shown.title,
+                format_difference(_cost(figures, "two_stage") - naive_cost, naive_cost),
+                difference_or_tie(*_difference(figures, "two_stage")),
+                difference_or_tie(*agents_difference(shown.recorded_system)),
+            ]
+        )
+    return f"{markdown_grid(headers, rows)}\n"
+
+
+def _long_table(stored: dict[str, Any]) -> str:
+    """Return a table with a column for each problem, followed by the command that repeats it."""
+    headers = [""]
+    columns = [["naive", "best heuristic", *(name for agent in AGENTS for name in (agent, "vs. heuristic"))]]
+    for problem, shown in PROBLEMS.items():
+        figures = stored[problem]
+        headers.append(f"{problem}: {shown.objective} {_label(figures).arrow}")
+
+        baselines = (figures["naive"], figures["heuristic"])
+        column = [f"{_mean_and_range(figures, name, shown.decimals)} ({name})" for name in baselines]
+        for agent in AGENTS:
+            column += [_mean_and_range(figures, agent, shown.decimals), format_difference(*_difference(figures, agent))]
+        columns.append(column)
+
+    command = f"allocenv train {' '.join(PROBLEMS)} --seed {stored['vm']['first_seed']} --seeds {N_SEEDS['two_stage']}"
     footer = (
         f"To repeat it, run `{command}` and then `allocenv evaluate runs`. "
         "For MaskablePPO, train `vm/maskable_ppo` and so on, "
         f"with the same `--seed` and `--seeds {N_SEEDS['maskable_ppo']}`."
     )
-    return f"{markdown_grid(headers, rows)}\n\n{footer}\n"
+    return f"{markdown_grid(headers, list(zip(*columns, strict=True)))}\n\n{footer}\n"
 
 
-def difference_text(interval: Sequence[float], objective: float, verdict: str) -> str:
-    """Return a difference of costs (mean, low, high) in per cent of an objective, as in `1.2% ± 0.2 better`."""
-    difference, low, high = (100 * value / objective for value in interval)
-    if verdict == "undecided":
-        verdict = f"{'ahead' if difference < 0 else 'behind'}, {verdict}"
-    return f"{abs(difference):.1f}% ± {(high - low) / 2:.1f} {verdict}"
+def _label(figures: dict[str, Any]) -> ObjectiveLabel:
+    return ObjectiveLabel(higher_is_better=figures["higher_is_better"])
 
 
-def _row(problem: str, figures: dict[str, Any]) -> list[str]:
-    objective, decimals = OBJECTIVES[problem]
-    objectives = figures["objectives"]
+def _cost(figures: dict[str, Any], method: str) -> float:
+    return _label(figures).natural(fmean(figures["objectives"][method]))
 
-    def mean_and_range(method: str) -> str:
-        values = objectives[method]
-        mean, low, high = (format_number(value, decimals) for value in (fmean(values), min(values), max(values)))
-        return mean if len(values) == 1 else f"{mean} ({low} to {high})"
 
-    heuristic_objective = objectives[figures["heuristic"]][0]
-    return [
-        problem,
-        f"{objective} {ObjectiveLabel(higher_is_better=figures['higher_is_better']).arrow}",
-        mean_and_range(figures["naive"]),
-        mean_and_range(figures["heuristic"]),
-        mean_and_range("two_stage"),
-        difference_text(figures["differences"]["two_stage"], heuristic_objective, figures["verdicts"]["two_stage"]),
-        mean_and_range("maskable_ppo"),
-    ]
+def _difference(figures: dict[str, Any], method: str) -> tuple[Interval, float]:
+    """Return a method's cost minus the best heuristic's, and the latter."""
+    return Interval(*figures["differences"][method]), _cost(figures, figures["heuristic"])
+
+
+def _mean_and_range(figures: dict[str, Any], method: str, decimals: int) -> str:
+    values = figures["objectives"][method]
+    mean, low, high = (format_number(value, decimals) for value in (fmean(values), min(values), max(values)))
+    return mean if len(values) == 1 else f"{mean} ({low} to {high})"
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("folder", nargs="?", type=Path, help="the folder of the runs")
-    parser.add_argument("problems", nargs="*", metavar="PROBLEM", help=f"default: {', '.join(OBJECTIVES)}")
+    parser.add_argument("problems", nargs="*", metavar="PROBLEM", help=f"default: {', '.join(PROBLEMS)}")
     parser.add_argument("--processes", type=int, help="the runs at once")
     arguments = parser.parse_args()
 
-    for problem in (arguments.problems or OBJECTIVES) if arguments.folder else ():
+    for problem in (arguments.problems or PROBLEMS) if arguments.folder else ():
         figures = measure(problem, arguments.folder, arguments.processes)
         stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8")) if FIGURES_FILE.exists() else {}
         write_atomically(FIGURES_FILE, json.dumps(stored | {problem: figures}, indent=1) + "\n")
 
     if not arguments.problems:
-        replace_table(ROOT / "README.md", "results", table())
+        for (page, name), table in tables().items():
+            replace_table(page, name, table)
 
 
 if __name__ == "__main__":

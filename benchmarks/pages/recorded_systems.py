@@ -16,13 +16,14 @@ import numpy as np
 import allocenv
 from allocenv.core import Array
 from allocenv.core.reporting.decimals import decimals_for, format_number
+from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.core.reporting.statistics import Interval, mean_interval
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.summary import best_rule, summarize, values_by_instance
 from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.files.io import write_atomically
 from benchmarks.pages.marks import ROOT, STORED, replace_table
-from benchmarks.pages.readme_table import difference_text
 from benchmarks.smollm import report as smollm
 
 PAGE = ROOT / "docs" / "results" / "recorded_systems.md"
@@ -89,6 +90,19 @@ def tables() -> dict[str, str]:
     return evaluated | {"smollm": smollm.table()}
 
 
+def agents_difference(name: str) -> tuple[Interval, float]:
+    """Return the pretrained agent's cost minus the best heuristic's in one of the `tables`, and the latter."""
+    if name == "smollm":
+        comparison = smollm.Comparison(smollm.read_runs(smollm.STORED_RUNS), smollm.MAIN_RATE)
+        measure = smollm.ACCURACIES["final greedy"]
+        agent_costs, heuristic_costs = (-comparison.values(method, measure) for method in ("agent", smollm.REFERENCE))
+        return mean_interval(agent_costs - heuristic_costs), float(heuristic_costs.mean())
+
+    figures = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))[name]
+    methods = figures["methods"]
+    return Interval(*methods[kinds.PRETRAINED]["difference"]), float(np.mean(methods[figures["heuristic"]]["costs"]))
+
+
 def _table(evaluation: Evaluation, figures: dict[str, Any]) -> str:
     label = ObjectiveLabel(higher_is_better=figures["higher_is_better"])
     heuristic = figures["heuristic"]
@@ -102,19 +116,20 @@ def _table(evaluation: Evaluation, figures: dict[str, Any]) -> str:
         costs = np.array(method["costs"])
         comparison = ["", ""]
         if name != heuristic:
-            mean_text = difference_text(method["difference"], abs(heuristic_costs.mean()), method["verdict"])
+            mean_text = format_difference(Interval(*method["difference"]), heuristic_costs.mean())
             comparison = [mean_text, _worst_case(costs, heuristic_costs)]
         rows.append([name, ROLES[method["kind"]], format_number(label.natural(costs.mean()), decimals), *comparison])
 
-    headers = ["method", "kind", f"{figures['objective']} {label.arrow}", f"against {heuristic}", "at its worst"]
+    headers = ["method", "kind", f"{figures['objective']} {label.arrow}", f"vs. {heuristic}", "at its worst"]
     footer = f"`{evaluation.command}`; {len(heuristic_costs)} instances; {figures['origin']}."
     return f"{markdown_grid(headers, rows)}\n\n{footer}\n"
 
 
 def _worst_case(costs: Array, heuristic_costs: Array) -> str:
     """Return the largest loss on one instance, in per cent of the heuristic's result there."""
-    loss = 100 * ((costs - heuristic_costs) / np.abs(heuristic_costs)).max()
-    return "equal" if loss == 0 else f"{abs(loss):.1f}% {'worse' if loss > 0 else 'better'}"
+    losses = costs - heuristic_costs
+    worst = (losses / np.abs(heuristic_costs)).argmax()
+    return format_difference(losses[worst], heuristic_costs[worst])
 
 
 def main() -> None:

@@ -190,12 +190,12 @@ def test_an_oracle_that_is_drawn_says_so(tmp_path, titles):
     assert titles == ["oracle_rates (oracle) on test-0; synthetic data"]
 
 
-def test_storage_draws_its_compiled_agent_and_its_rule_which_takes_no_actions(runs, tmp_path, titles):
-    results = allocenv.evaluate(runs / "storage" / "maskable_ppo", against="rule", limit=1, out=tmp_path)
+def test_storage_draws_its_compiled_agent_and_its_baseline_which_takes_no_actions(runs, tmp_path, titles):
+    results = allocenv.evaluate(runs / "storage" / "maskable_ppo", against="naive", limit=1, out=tmp_path)
     (label,) = results.labels
 
     assert len(results.plan("maskable_ppo-seed0", label)) > 0
     assert titles == [
         f"maskable_ppo-seed0 (your agent) on {label}; synthetic data",
-        f"heat (heuristic) on {label}; synthetic data",
+        f"slow_only (naive) on {label}; synthetic data",
     ]

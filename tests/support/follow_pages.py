@@ -16,6 +16,7 @@ from urllib.request import urlopen
 BLOCK = re.compile(r"```(bash|python)\n(.*?)```", re.S)
 ADDRESS = re.compile(r"http://\S+/")
 LOADING_SECONDS = 60
+INSTALL = "pip install ."  # the caller has done that, and the working directory is no clone
 
 #: The options that shorten a command. They come last, and so replace any that the page gives.
 BRIEF_OPTIONS = {
@@ -32,6 +33,9 @@ def follow(page: Path, briefly: bool) -> None:
             continue
 
         for command in code.replace("\\\n", " ").splitlines():
+            if command in ("", INSTALL):
+                continue
+
             command = shortened(command) if briefly else command
             print(f"$ {command}", flush=True)
             if command.startswith("tensorboard"):

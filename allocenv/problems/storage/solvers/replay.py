@@ -90,7 +90,7 @@ class ReplayPolicy(SimulatedPolicy):
 
         for fraction in fractions:
             n_requests = round(fraction * window.end)
-            if simulation.next_request < window.measure_from <= n_requests:
+            if simulation.next_request <= window.measure_from < n_requests:
                 simulation.run(replayer, window.measure_from - simulation.next_request)
                 simulation.measure_from_here()
 
