@@ -38,6 +38,13 @@ def test_rivals_and_the_naive_baseline_count_only_away_from_the_defaults(name):
     assert set(scale_methods(changed)[1]) >= {baselines.rule, baselines.naive, *baselines.rivals}
 
 
+def test_the_cache_policies_that_never_win_are_baselines_but_no_rivals():
+    problem = allocenv.make_problem("storage")
+
+    assert scale_methods(problem, with_rivals=True)[1] == ["heat", "frequency", "slow_only"]
+    assert {"s3fifo", "cde"} <= solvers_of(problem).keys()
+
+
 def test_resizing_a_problem_for_its_instances_adds_no_rivals():
     assert evaluate("task", "rule").methods == ["linear_cma"]
 
