@@ -17,8 +17,8 @@ HELP_SECTIONS = {
     "Commands": (
         "train",
         "evaluate",
-        "watch",
         "compare",
+        "watch",
         "tune",
         "benchmark",
         "list",

@@ -112,7 +112,7 @@ def _draw_frames(
     fractions = np.linspace(0, 1, min(n_decisions + 1, max_frames)).tolist()
     titles = [f"{episode_title(row, runner.rounds[-1][row.method].kind)}; {origin}" for row in rows]
 
-    frames = []
+    frames: list[NDArray[np.uint8]] = []
     for figures in zip(*(figures_of(runner, row, fractions) for row in rows), strict=True):
         show_progress("drawing", len(frames) / len(fractions))
         for figure, title in zip(figures, titles, strict=True):
