@@ -345,7 +345,7 @@ def watch(
 ) -> Animation:
     """Animate an agent beside the naive baseline. A notebook shows the result; elsewhere, call its `save`.
 
-    Both play the first five instances, and the animation shows the one whose difference is nearest to the mean.
+    Both play up to 20 instances, and the animation shows the one whose difference is nearest to the mean.
 
     Args:
         problem: a run, or a folder of runs with one setting, whose best agent is shown. Or a problem, as for

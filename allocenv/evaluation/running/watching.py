@@ -23,7 +23,7 @@ from allocenv.utils.display.plotting import name_figure, side_by_side, to_gif, t
 from allocenv.utils.errors import UserError
 from allocenv.utils.files.io import write_atomically
 
-N_CANDIDATES = 5  # the test instances among which the typical one is chosen
+N_CANDIDATES = 20  # the test instances among which the typical one is chosen
 FRAME_MILLISECONDS = 700
 
 
