@@ -63,7 +63,8 @@ def test_a_baseline_without_a_valid_episode_is_left_out():
 @pytest.mark.slow
 @pytest.mark.parametrize("name", built_in_names())
 def test_both_episodes_of_every_problem_move_on_in_each_frame(name, titles):
-    animation = allocenv.watch(name, params=SMALL_PARAMS[name.partition("/")[0]] if name != "vm" else {"n_pms": 12})
+    small_params = SMALL_PARAMS | {"vm": {"max_moves": 4}}  # on a few machines, greedy hardly moves
+    animation = allocenv.watch(name, params=small_params[name.partition("/")[0]])
 
     assert titles[0].startswith("The pretrained agent on ")
     assert " (naive) on " in titles[1]
