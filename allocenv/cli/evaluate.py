@@ -37,7 +37,6 @@ def evaluate_episodes(
     reference: options.Reference = None,
     details: options.Details = False,
     out: options.Out = None,
-    animate: options.Animate = False,
 ) -> None:
     """Compare heuristics, search, exact solvers and agents on fixed instances.
 
@@ -62,7 +61,6 @@ def evaluate_episodes(
         beam=beam,
         samples=samples,
         beam_width=beam_width,
-        animate=animate,
         save=True,
         show=True,
         details=details,

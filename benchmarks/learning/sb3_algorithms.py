@@ -23,7 +23,9 @@ PROBLEMS = ("vm", "storage", "task", "budget")
 AGENTS = ("a2c", "dqn", "ppo")
 PAGE = ROOT / "docs" / "results" / "sb3.md"
 
-HEADER = "| problem | agent | steps | objective | best heuristic | vs. heuristic |\n| --- | --- | ---: | ---: | ---: | --- |\n"
+HEADER = (
+    "| problem | agent | steps | objective | heuristic | vs. heuristic |\n| --- | --- | ---: | ---: | ---: | --- |\n"
+)
 
 _log = logging.getLogger(__name__)
 

@@ -5,18 +5,19 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from allocenv.core.reporting.comparison import Picture
-from allocenv.evaluation.files.result_files import ANIMATION, FILE, PICTURE, PLANS, REFERENCE_PICTURE, write_results
+from allocenv.core.reporting.report import Picture
+from allocenv.evaluation.files.result_files import BASELINE_PICTURE, FILE, PICTURE, PLANS, write_results
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.text import markdown_table
 from allocenv.utils.display.plotting import name_figure, to_png
+from allocenv.utils.errors import ArgumentError
 from allocenv.utils.files.io import write_atomically, write_together
 from allocenv.utils.files.ownership import OutputFiles
 
 TABLE_FILE = "table.md"
 
 EVALUATION_FILES = OutputFiles(
-    FILE, '"allocenv-results-', ("rows.csv", "rows.parquet", PLANS, TABLE_FILE, PICTURE, REFERENCE_PICTURE, ANIMATION)
+    FILE, '"allocenv-results-', ("rows.csv", "rows.parquet", PLANS, TABLE_FILE, PICTURE, BASELINE_PICTURE)
 )
 
 
@@ -26,6 +27,14 @@ class PictureFile(NamedTuple):
     name: str
     caption: str
     content: bytes
+
+
+def validate_unused(folder: Path) -> None:
+    """Raise UserError if saving an evaluation in this folder would replace an earlier one, or any other file."""
+    EVALUATION_FILES.validate_folder(folder)
+    if EVALUATION_FILES.are_in(folder):
+        advice = "Choose another folder, or delete that one"
+        raise ArgumentError(f"`out`: {folder} holds an earlier evaluation, which would be lost. {advice}.")
 
 
 def chart_files(charts: Mapping[str, Picture], origin: str) -> list[PictureFile]:

@@ -7,10 +7,9 @@ from collections.abc import Sequence
 from itertools import count
 from pathlib import Path
 
-from allocenv.evaluation.files.saving import EVALUATION_FILES
+from allocenv.evaluation.files.saving import validate_unused
 from allocenv.evaluation.inputs.subjects import Subject
 from allocenv.evaluation.running.job import EvaluationJob
-from allocenv.utils.errors import ArgumentError
 
 _NOT_IN_FOLDER_NAME = re.compile(r"[^\w.,=-]")
 
@@ -22,10 +21,7 @@ def folders_in(jobs: Sequence[EvaluationJob], out: Path) -> Sequence[Path]:
     folders = [out] if len(jobs) == 1 else [out / _NOT_IN_FOLDER_NAME.sub("-", job.name) for job in jobs]
 
     for folder in folders:
-        EVALUATION_FILES.validate_folder(folder)
-        if EVALUATION_FILES.are_in(folder):
-            advice = "Choose another folder, or delete that one"
-            raise ArgumentError(f"`out`: {folder} holds an earlier evaluation, which would be lost. {advice}.")
+        validate_unused(folder)
     return folders
 
 
@@ -44,5 +40,5 @@ def folder_beside_runs(subject: Subject, job: EvaluationJob) -> Path | None:
         _log.warning("Note: the results cannot be saved in %s. To keep them, name a folder with --out.", folder)
         return None
 
-    EVALUATION_FILES.validate_folder(folder)
+    validate_unused(folder)
     return folder

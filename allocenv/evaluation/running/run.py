@@ -37,7 +37,7 @@ from allocenv.evaluation.files.saving import save_results
 from allocenv.evaluation.inputs.setting import Setting, problem_for
 from allocenv.evaluation.kinds import AGENT_SEARCHES, ORACLE, search_row
 from allocenv.evaluation.results import Results
-from allocenv.evaluation.running.comparisons import (
+from allocenv.evaluation.running.collecting import (
     RowListener,
     RowProgress,
     ShowProgress,
@@ -87,7 +87,6 @@ def run_evaluation(
     engine: EngineOptions,
     reference: str | None,
     out: Path | None,
-    animate: bool,
     on_results: Callable[[Results], None],
 ) -> Results:
     """Run a job and return its results. `allocenv.evaluate` describes the arguments.
@@ -133,7 +132,7 @@ def run_evaluation(
 
     on_results(results)
     if out is not None:
-        save_results(results, functools.partial(draw_pictures, runner, animate), out)
+        save_results(results, functools.partial(draw_pictures, runner), out)
     if cache is not None:
         cache.remove()
     return results
