@@ -10,7 +10,6 @@ from allocenv.core import IntArray
 from allocenv.core.reporting.differences import in_percent
 from allocenv.core.reporting.statistics import Interval
 from allocenv.core.solving.replay import replay
-from allocenv.evaluation.analysis.advice import describe_recommendation
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, row_gaps, summarize
 from allocenv.evaluation.tables.overview import (
@@ -57,7 +56,7 @@ class Results(ResultData):
         rows = short_rows(self)
         texts = [[cell.full_text for cell in row] for row in rows]
         warnings = [f"Warning: {warning}" for warning in describe_warnings(self)]
-        notes = [" ".join(short_notes(self)), *cautions(self), *warnings, describe_recommendation(self)]
+        notes = [" ".join(short_notes(self)), *cautions(self), *warnings]
         return html_table(table_title(self), [cell.header for cell in rows[0]], texts, notes)
 
     def to_markdown(self) -> str:

@@ -189,10 +189,9 @@ def test_an_agent_is_not_recommended_from_a_table_without_the_heuristic():
 
 
 @pytest.mark.slow
-def test_the_terminal_a_notebook_and_the_report_give_the_same_advice():
+def test_the_terminal_and_the_report_give_the_same_advice():
     results = results_of(greedy=[90, 91], rule=[100, 101], mine=[95, 96.01])  # two equal differences prove nothing
     sentence = "Use the naive baseline greedy: your agent is 5.5% worse"
 
     assert sentence in str(results)
-    assert sentence in results._repr_html_()
     assert sentence in render_report([SavedEvaluation(results, Path())])
