@@ -339,7 +339,7 @@ def test_evaluate_plays_the_main_baselines_on_a_generated_file(name, generated_f
     baselines = spec_of(problem).report.baselines(problem)
     expected = {*baselines._replace(rivals=None), *baselines.rivals} - {None}  # rivals play on a user's data
     assert set(read_results(tmp_path / "results").methods) == expected
-    assert f"{generated_file}:" in " ".join(out.split())
+    assert f"{generated_file} (user-supplied data)" in " ".join(out.split())
     assert max(len(line) for line in out.splitlines() if "─" in line) <= 100
 
 
@@ -407,12 +407,12 @@ def test_the_best_of_many_episodes_has_at_least_one_whole_episode():
     assert objectives["two_stage_sampled"] <= objectives["two_stage"]
 
 
-def test_a_bound_is_printed_under_the_table_and_not_ranked():
+def test_a_bound_is_among_the_notes_of_the_table_and_not_ranked():
     results = allocenv.evaluate("task", against="greedy", limit=2)
 
     assert results.methods == ["greedy"]
     assert all(results.bounds[row.instance] < row.objective for row in results.rows)
-    assert f"above {-np.mean([*results.bounds.values()]):.2f}" in str(results)
+    assert f"above {-np.mean([*results.bounds.values()]):.2f}" in results.to_markdown()
 
 
 @pytest.mark.slow
