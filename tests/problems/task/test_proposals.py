@@ -158,7 +158,7 @@ def test_policies_that_form_their_own_teams_refuse_team_actions(name):
 @pytest.mark.slow
 def test_the_pretrained_network_beats_the_patience_rule():
     methods = "two_stage,patience"
-    results = allocenv.evaluate("task", instances="validation", against=methods, reference="patience", limit=20)
+    results = allocenv.evaluate("task", against=methods, reference="patience", limit=20)
     verdicts = results.to_pandas().verdict
 
     assert verdicts["two_stage"] == "better"
