@@ -396,7 +396,7 @@ def test_a_row_is_one_episode_and_its_searches_are_no_worse():
         assert objectives[f"mine_{search}"] == pytest.approx(objectives[f"two_stage_{search}"])
         assert objectives[f"two_stage_{search}"] <= objectives["two_stage"]
         assert {row.limit for row in results.rows if row.method.endswith(search)} == {0.05}
-        assert f"NAME_{search} " in str(results)
+        assert any(note.startswith(f"NAME_{search} ") for note in results.details["background"])
 
 
 @pytest.mark.slow

@@ -438,3 +438,7 @@ def test_voting_reads_other_columns():
     (found,) = allocenv.make_problem("voting", source=renamed, columns="question=id").recordings
 
     assert found.question_keys.tolist() == expected.question_keys.tolist()
+
+
+def test_a_second_input_is_refused_and_not_ignored(fails):
+    assert "--input was given several times" in fails("train", "storage", "--input", "a.csv", "--input", "b.csv")

@@ -377,6 +377,9 @@ def test_a_quick_look_replaces_nothing_and_compare_shows_the_largest_evaluation(
         assert re.findall(r"on (\d+) instances? of", succeeds("compare", "runs")) == ["2"]
         assert "on 1 instance of" in succeeds("compare", quick_look.folder)
 
+        allocenv.evaluate(run, instances="days", save=True)  # larger, but with the training days
+        assert "on 2 instances of" in succeeds("compare", "runs", "--details")
+
 
 @pytest.mark.slow
 @pytest.mark.parametrize("order", ["ab", pytest.param("ba", marks=pytest.mark.long)])

@@ -9,6 +9,7 @@ import allocenv
 from allocenv.cli.options import Address, Columns, Engine, Format, Overrides, Processes, parse_settings
 from allocenv.utils.display.console import report_console
 from allocenv.utils.display.shell import command_line
+from allocenv.utils.errors import UserError
 
 OTHER_DATA = "OTHER_DATA"  # a placeholder in the suggested command
 EXIT_INTERRUPTED = 130  # the shell's exit status for Ctrl-C
@@ -26,7 +27,7 @@ def train_command(
         ),
     ],
     input: Annotated[
-        str | None,
+        list[str] | None,
         typer.Option(
             metavar="PATH",
             help="Your own file or folder. The pretrained agent is fine-tuned on one part and tested on the rest.",
@@ -76,6 +77,9 @@ def train_command(
     Several runs, a PPO with --widen, and cma_es use the cores of this machine, or with `--engine ray` those of a
     cluster. The weights do not depend on where they run, and a run may resume elsewhere.
     """
+    if input and len(input) > 1:
+        raise UserError("--input was given several times. Put those files into one folder, and name that.")
+
     settings = parse_settings(overrides, columns, file_format)
     if steps is not None:
         settings["train.total_steps"] = steps
@@ -83,7 +87,7 @@ def train_command(
     try:
         result = allocenv.train(
             configs,
-            input=input,
+            input=input[0] if input else None,
             seed=seed,
             seeds=seeds,
             init=init,
@@ -100,7 +104,7 @@ def train_command(
         typer.echo(str(interrupt))
         raise typer.Exit(EXIT_INTERRUPTED) from None
 
-    if input is not None and not progress:  # the answer is no part of the progress
+    if input and not progress:  # the answer is no part of the progress
         result.print_verdicts(report_console())
     _print_next_step(result, out)
 

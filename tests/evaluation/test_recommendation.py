@@ -163,6 +163,12 @@ def test_with_too_little_data_the_advice_gives_the_lead_and_what_would_settle_it
     assert describe_recommendation(replace(results, has_more=True)).endswith(f"with --limit {n_needed}.")
 
 
+def test_the_remedy_for_a_trace_rules_out_its_next_files():
+    results = replace(results_of(rule=[100], mine=[80]), problem="storage/migration")
+
+    assert describe_recommendation(results).endswith("since consecutive files count as one trace.")
+
+
 def test_many_pieces_of_one_recording_or_many_seeds_are_too_little_data():
     results = results_of(rule=3 * [100], mine=around(80))
     one_instance = [replace(row, instance="i0", seed=int(row.instance[1])) for row in results.rows]

@@ -120,7 +120,11 @@ class _Wording:
 
         if results.has_more:
             return f"To settle it, evaluate once more with --limit {n_needed}."
-        return f"To settle it, evaluate on about {n_needed:,} independent files, with --instances FOLDER."
+
+        remedy = f"To settle it, evaluate on about {n_needed:,} independent files, with --instances FOLDER."
+        if results.problem.startswith("storage"):
+            remedy += " Take them from other disks or other weeks, since consecutive files count as one trace."
+        return remedy
 
     def _name(self, summary: MethodSummary) -> str:
         if summary.method in self.names:

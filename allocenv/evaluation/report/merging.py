@@ -40,7 +40,7 @@ def agents_of(results: ResultData) -> set[tuple[str, int]]:
 
 
 def _covers(results: ResultData, other: ResultData) -> bool:
-    """Return whether an evaluation has the other's setting, instances and agents and, at equal size, its baselines."""
+    """Return whether a fair evaluation has the other's setting, instances and agents and, if no larger, baselines."""
 
     def setting(each: ResultData) -> tuple[object, ...]:
         return each.problem, {**each.params, "source": ""}  # the content of the data counts, and not its path
@@ -48,7 +48,8 @@ def _covers(results: ResultData, other: ResultData) -> bool:
     has_instances = set(results.fingerprints.values()) >= set(other.fingerprints.values())
     has_agents = agents_of(results) >= agents_of(other)
     has_methods = set(results.methods) >= set(other.methods) or len(results.labels) > len(other.labels)
-    return setting(results) == setting(other) and has_instances and has_agents and has_methods
+    is_fair = not results.warnings and all(map(results.is_fair_to, results.methods))
+    return is_fair and setting(results) == setting(other) and has_instances and has_agents and has_methods
 
 
 def merge_comparable(evaluations: Sequence[SavedEvaluation]) -> list[SavedEvaluation]:

@@ -234,7 +234,7 @@ def interval_units(results: ResultData) -> list[str]:
 def footnotes(results: ResultData) -> list[str]:
     """Return all sentences that belong under a table in a file, besides its `legend`."""
     sentences = ["Gap: the mean of the instances' gaps to their best known values."] if results.best_known else []
-    sentences += _result_notes(results)
+    sentences += [note for note in _result_notes(results) if note not in results.note]
     sentences += results.details.get(BACKGROUND, ())
 
     searches = list(filter(results.is_search, results.methods))

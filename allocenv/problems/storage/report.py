@@ -95,7 +95,7 @@ def table(problem: Storage, windows: Mapping[str, Window], rows: Sequence[Row]) 
         rows=[_with_decision_time(row, windows[row.instance]) for row in rows],
         columns=_columns(problem),
         caption=(
-            ("" if _has_own_traces(problem) else f"{system.description}. ") + f"{system.assumptions} "
+            f"{system.description}. {system.assumptions} "
             "Relative latency is 1 for a fast device of unlimited size, and excludes the policy's own computing time."
             + (f" {GUARD_SENTENCE}" if is_guarded else "")
             + (f" {TUNED_SENTENCE}" if problem.heat_settings else "")
