@@ -119,7 +119,7 @@ def test_baselines_that_are_named_get_a_table_for_each_problem(runs, succeeds):
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        (("--set", "n_pms=4"), "budget: params.n_pms: found 4"),
+        (("--set", "n_pms=4"), "budget: there is no key params.n_pms"),
         (("--against", "greedy"), "budget: --against: expected names among"),
         (("--against", "rule", "--reference", "look_ahead"), "budget: --reference: expected one of value_per_token"),
         (("--against", "rule", "--agent", "vm_two_stage"), "budget: "),

@@ -130,4 +130,5 @@ def _caption(rows: Sequence[Row], label: ObjectiveLabel, n_candidates: int) -> s
     (naive,) = others
     difference = format_difference(own.objective - naive.objective, naive.objective)
     choice = f" Of {n_candidates} instances, this one is nearest to the mean difference." if n_candidates > 1 else ""
-    return f"{result}, and the naive baseline {naive.method} at {format_objective(naive.objective, label)}: {difference}.{choice}"
+    baseline = f"the naive baseline {naive.method} at {format_objective(naive.objective, label)}"
+    return f"{result}, and {baseline}: {difference}.{choice}"
