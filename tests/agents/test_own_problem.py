@@ -147,7 +147,7 @@ def test_a_run_is_evaluated_and_compared_on_the_problem_and_its_subclass(run, pa
     assert "2 instances of test-v1" in out
 
     # The instances are the same, but a subclass is another problem, and keeps its own table.
-    out = succeeds("compare", "base", "subclass", run, "--latex", "table.tex")
+    out = succeeds("compare", "base", "subclass", run, "--details", "--latex", "table.tex")
     assert "first_fit" in out
     assert "best_fit" in out
 
