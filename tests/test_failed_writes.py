@@ -123,8 +123,8 @@ def test_train_for_longer(cli):
 
 @pytest.mark.slow
 def test_evaluate(cli):
-    command = ["evaluate", "packing:Packing", "--against", "first_fit", "--seconds", 0.001, "--limit"]
-    assert fail_every_write(cli, [*command, 2], earlier_command=[*command, 1]) > 10
+    command = ["evaluate", "packing:Packing", "--against", "first_fit", "--seconds", 0.001, "--limit", 2]
+    assert fail_every_write(cli, command) > 10
 
 
 @pytest.mark.slow

@@ -15,6 +15,7 @@ import allocenv
 from allocenv.agents.training.baselines import BaselineResults
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.summary import ValidationSummary
+from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.evaluation.report.curves import CurvePoint, StoredRun, curves_csv, learning_curves, read_training
 from allocenv.evaluation.report.html import render_report
@@ -68,9 +69,9 @@ def test_the_table_of_training_runs_names_the_problem_and_the_best_rule(tiny, tm
 
     out = succeeds("compare", run)
 
-    assert re.search(r"run +objective +result +heuristic +score +minutes", out)
-    assert re.search(r"vm mine +fragment rate ↓ +0\.2500 +0\.3750 +2\.00", out)
-    assert "the checkpoints were selected on the same instances" in out
+    assert re.search(r"run +objective +result +heuristic +heuristic +minutes", out)
+    assert re.search(r"vm mine +fragment rate ↓ +0\.2500 +0\.3750 +33\.3% better", out)
+    assert "These instances chose the checkpoints" in out
     assert "have not been evaluated yet" in Path("out/report.html").read_text("utf-8")
 
 
@@ -150,16 +151,17 @@ def test_compare_refuses_an_empty_table_and_spares_other_files(tiny, tmp_path, f
 
 
 @pytest.mark.slow
-def test_pooled_seeds_score_the_mean_of_their_trainings(succeeds):
+def test_pooled_seeds_show_the_mean_of_their_trainings(succeeds):
     settings = {"n_pms": 10, "max_moves": 4, "train.total_steps": 1024, "train.n_eval_episodes": 10}
     runs = [train_briefly(settings | {"name": f"base-seed{seed}"}, seed=seed) for seed in (0, 1)]
     first, second = (json.loads((run / "results.json").read_text())["evaluations"] for run in runs)
     assert first[-1]["decisions"] != second[-1]["decisions"]
 
     chosen_cost = np.mean([read_training(run).summary.objective for run in runs])
-    score = read_training(runs[0]).scale.score(chosen_cost)
+    heuristic_cost = read_training(runs[0]).scale.rule
+    lead = format_difference(chosen_cost - heuristic_cost, heuristic_cost)
 
-    assert re.search(rf"base, 2 seeds +fragment rate ↓ +{chosen_cost:.4f} .* {score:.2f}", succeeds("compare", "runs"))
+    assert re.search(rf"base, 2 seeds +fragment rate ↓ +{chosen_cost:.4f} .* {lead}", succeeds("compare", "runs"))
     assert len(Path("out/report_curves.csv").read_text().splitlines()) > 2
     assert b"/FontFile2" in Path("out/report_curves.pdf").read_bytes()  # an embedded TrueType font
 

@@ -1,11 +1,14 @@
 """`check`, `train` and `evaluate` all find a user's view or rule that reads the future, however late it begins."""
 
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 import numpy as np
 import pytest
 
 import allocenv
+from allocenv.agents.files.runs import find_runs
+from allocenv.agents.training.run_dir import read_baselines, read_summary
 from allocenv.checker.leakage import READS_THE_FUTURE
 from tests.support.sales_desk import Desk, optimal, peek, with_rules
 
@@ -38,9 +41,12 @@ def test_train_judges_by_neither_that_rule_nor_an_oracle(cli, caplog):
     _, _, err = cli("train", f"{__name__}:Cheated/cma_es", *BRIEF)
 
     assert "Warning: peek reads the future" in caplog.text
-    assert "1 is the best heuristic, optimal" in err
+    assert "vs. optimal" in err
     assert "peek (NOT RANKED)" in err
-    assert "peek" not in err[err.index("  baseline ") : err.index("test-v1")].replace("oracle_peek", "")
+
+    (run,) = find_runs(Path("runs"))
+    assert read_summary(run).heuristic == "optimal"
+    assert "peek" not in read_baselines(run)
 
 
 @pytest.mark.slow

@@ -102,12 +102,12 @@ def test_json_lines_give_the_same_plan(cli, tmp_path, history):
 @pytest.mark.slow
 def test_an_evaluation_on_a_generated_log_compares_the_papers_with_groups_of_8(cli, tmp_path):
     assert cli("data", "generate", "budget", "--out", "log.csv", "--prompts", 64)[0] == 0
-    options = ("--instances", "log.csv", "--set", "passes=4", "--limit", 2, "--out", "results")
+    options = ("--instances", "log.csv", "--set", "passes=4", "--limit", 2, "--details", "--out", "results")
     status, out, err = cli("evaluate", "budget", "--against", "equal_8,knapsack_rl,gvm", *options)
 
     assert (status, err) == (0, "")
     assert "effective" in out
-    assert "these instances reuse" in out
+    assert "all instances draw on the same" in out
     assert "overrates" not in out  # none of these methods selects prompts
 
     rows = read_results(tmp_path / "results").rows

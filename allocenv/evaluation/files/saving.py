@@ -32,7 +32,7 @@ class PictureFile(NamedTuple):
 def validate_unused(folder: Path) -> None:
     """Raise UserError if saving an evaluation in this folder would replace an earlier one, or any other file."""
     EVALUATION_FILES.validate_folder(folder)
-    if EVALUATION_FILES.are_in(folder):
+    if EVALUATION_FILES.are_in(folder) and (folder / TABLE_FILE).exists():  # without it, saving has failed
         advice = "Choose another folder, or delete that one"
         raise ArgumentError(f"`out`: {folder} holds an earlier evaluation, which would be lost. {advice}.")
 
@@ -47,11 +47,11 @@ def chart_files(charts: Mapping[str, Picture], origin: str) -> list[PictureFile]
 def save_results(results: Results, draw_fn: Callable[[Results], Sequence[PictureFile]], folder: Path) -> list[Path]:
     """Write the results, their table and the pictures that `draw_fn` returns into a folder. Return the files' paths."""
     write_results(results, folder)  # first, so that the results are safe even if drawing fails
-    write_atomically(folder / TABLE_FILE, markdown_table(results))
 
     pictures = draw_fn(results)
     write_together({folder / picture.name: picture.content for picture in pictures})
 
     captions = {picture.name: picture.caption for picture in pictures}
     result_files = write_results(replace(results, pictures=captions), folder)
+    write_atomically(folder / TABLE_FILE, markdown_table(results))  # last, since it marks the folder as complete
     return [*result_files, *(folder / name for name in captions), folder / TABLE_FILE]

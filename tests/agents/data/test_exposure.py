@@ -13,6 +13,7 @@ from allocenv.agents.data.training_data import DataHistory, RunData, Split
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.core.instances.own_data import all_instances
 from allocenv.evaluation.files.result_files import read_results
+from allocenv.problems.storage.instances.sources import find_trace
 from tests.support.own_inputs import write, write_days, write_log, write_trace
 
 pytestmark = pytest.mark.usefixtures("cli")
@@ -104,6 +105,7 @@ def test_the_pretrained_row_gets_no_verdict_on_its_own_validation_instances(inst
 @pytest.mark.slow
 @pytest.mark.data
 def test_the_pretrained_row_is_not_ranked_on_its_training_data_which_is_no_failure_of_the_command(cli):
+    find_trace("hplajw")  # skips the test without the data
     settings = ["--set", "source=hplajw", "--set", "max_requests=1000"]
 
     status, output = cli("evaluate", "storage/migration", *settings, "--against", "naive,pretrained")[:2]
