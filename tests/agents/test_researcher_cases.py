@@ -103,7 +103,9 @@ def test_seeds_share_a_row_with_an_interval_over_them(succeeds):
     assert row.objective == pytest.approx(by_seed.mean())
     assert 0 < row.high - row.objective == pytest.approx(expected_margin, rel=1e-4)
 
-    assert succeeds("compare", "runs", "out").count("2 seeds") == 2  # in the evaluation and among the training runs
+    details = succeeds("compare", "runs", "out", "--details")
+    assert "tiny (2 seeds)" in details  # in the evaluation
+    assert "tiny, 2 seeds" in details  # among the training runs
     assert len(list(Path("runs/vm").glob("~baselines*"))) == 1
 
 
