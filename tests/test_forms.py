@@ -92,7 +92,7 @@ def test_list_describes_the_problem_and_not_its_config(succeeds):
 def test_evaluate_takes_the_name_of_a_form(succeeds):
     out = succeeds("evaluate", MIGRATION, "--against", "no_prefetch", "--limit", 1, *SHORT_TRACES)
 
-    assert f"{MIGRATION}, test-v" in out
+    assert f"{MIGRATION}: relative latency" in out
     assert "wear" in out
 
 

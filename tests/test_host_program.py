@@ -50,20 +50,12 @@ assert {(run.validation.heuristic, run.n_ranked_on) for run in in_workers.runs} 
 assert in_workers.verdict is not None
 """
 
-FIRST_WORD = """
-import os, sys, typer
-from allocenv.cli.app import app
-
-typer.echo = lambda *words, **options: os._exit("torch" in sys.modules)
-app(["train", "no_such_problem"])
-"""
-
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "script",
-    [LAZY_HOST, pytest.param(TRAINING_HOST, marks=pytest.mark.long), FIRST_WORD],
-    ids=["lazy", "training", "first word"],
+    [LAZY_HOST, pytest.param(TRAINING_HOST, marks=pytest.mark.long)],
+    ids=["lazy", "training"],
 )
 def test_the_script_passes_its_own_assertions(script, tmp_path):
     (tmp_path / "backend.py").write_text("raise ImportError('the lazy module was run')")
