@@ -233,8 +233,8 @@ def evaluate(
             the same problem and parameters are evaluated together, and all other arguments apply to each such setting.
         agents: a mapping from names to anything that `load` accepts. A list or a folder of runs is treated as several
             seeds of one agent, which share a row. If no names are given, runs are grouped by config.
-        against: the baselines, as a list or a comma-separated string. `"naive,rule,pretrained"` stands for the naive
-            method, the best heuristic and the pretrained agent. That is the default for your agents, unless they
+        against: the baselines, as a list or a comma-separated string. `"naive,heuristic,pretrained"` stands for the
+            naive method, the best heuristic and the pretrained agent. That is the default for your agents, unless they
             search, and for several problems. Otherwise it is `"main"`, which adds the best search. Use `"all"` for all
             of them, or `[]` for none. A heuristic of your own is a function from an observation to an action, or its
             `"module:name"`. For an `EpisodeProblem`, it may be a function of `state` and `view`.

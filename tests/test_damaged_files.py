@@ -127,7 +127,7 @@ def shards(folder: Path) -> Written:
 
 def results(folder: Path) -> Written:
     row = Row("greedy", "first", 0.5, 0.25, 0.125, 3, True, 1.0, 1.0)
-    files = write_results(Results("vm", "test", "cost", [row], {"greedy": "rule"}), folder)
+    files = write_results(Results("vm", "test", "cost", [row], {"greedy": "heuristic"}), folder)
     return files[:1], lambda: repr(read_results(folder))
 
 

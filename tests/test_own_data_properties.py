@@ -121,7 +121,7 @@ def test_renaming_or_moving_the_data_changes_no_figure(problem, phase, tmp_path)
 
 
 def figures_on(problem, source, **params):
-    results = allocenv.evaluate(problem, instances=source, against="naive,rule", limit=2, progress=False, **params)
+    results = allocenv.evaluate(problem, instances=source, against="naive,heuristic", limit=2, progress=False, **params)
     return [row.objective for row in results.rows]
 
 
@@ -316,11 +316,11 @@ def check_two_rounds(problem, rounds):
 
     for config in (first.best.config, second.best.config):
         for seen in (config.make_problem(), config.make_validation_problem()):
-            results = allocenv.evaluate(second, instances=seen.validation_instances(2), against="naive,rule")
+            results = allocenv.evaluate(second, instances=seen.validation_instances(2), against="naive,heuristic")
             assert not results.is_fair_to(second.best.folder.name)
             assert recommend(results).method is None
 
-    on_first_test = allocenv.evaluate(second, instances=first.best.data.test, against="naive,rule", save=True)
+    on_first_test = allocenv.evaluate(second, instances=first.best.data.test, against="naive,heuristic", save=True)
     assert recommend(on_first_test).baseline is not None
     assert {file: file.read_bytes() for file in kept_files} == kept_files
 
@@ -352,7 +352,7 @@ def test_renaming_an_agent_changes_no_figure_and_no_verdict(tmp_path):
         return int(observation["action_mask"].nonzero()[0][-1])
 
     def outcome(name, agent):
-        results = allocenv.evaluate("missions", {name: agent}, instances=days, against="naive,rule,random")
+        results = allocenv.evaluate("missions", {name: agent}, instances=days, against="naive,heuristic,random")
         table = results.to_pandas().drop(columns="seconds").reset_index(drop=True)
         advice = describe_recommendation(results, names={name: "AGENT"}).replace(BUILT_IN_PREFIX, "")
         return table.to_csv(), advice
@@ -392,7 +392,7 @@ def test_compare_shows_every_evaluation_that_was_saved(order, tmp_path, succeeds
         }
 
         for name in order:
-            succeeds("evaluate", runs[name], "--limit", 2, "--against", "naive,rule")
+            succeeds("evaluate", runs[name], "--limit", 2, "--against", "naive,heuristic")
         succeeds("evaluate", "missions", "--limit", 1, "--against", "random", "--out", runs["a"] / "inside")
         succeeds("compare", "runs", "--markdown", "table.md")
 

@@ -54,7 +54,7 @@ def test_the_table_names_every_founding_method():
 
 def test_every_evaluation_has_the_naive_baseline_and_the_best_heuristic():
     evaluations = [command for command in COMMANDS if command.startswith("evaluate")]
-    with_baselines = re.compile(r"--against (naive,rule|self_consistency,index|all)\b")
+    with_baselines = re.compile(r"--against (naive,heuristic|self_consistency,index|all)\b")
 
     assert [command for command in evaluations if not with_baselines.search(command)] == []
 

@@ -230,7 +230,7 @@ def test_an_own_rule_is_a_baseline(against, row):
         "vm", {"mine": variants.first_legal}, against=against, reference=row, limit=2, **SMALL_PARAMS["vm"]
     )
 
-    assert results.kinds == {"mine": kinds.YOURS, row: kinds.RULE, "greedy": kinds.NAIVE}
+    assert results.kinds == {"mine": kinds.YOURS, row: kinds.HEURISTIC, "greedy": kinds.NAIVE}
     assert objectives(results, row) == objectives(results, "mine")
 
 

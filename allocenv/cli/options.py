@@ -64,8 +64,8 @@ Against = Annotated[
     str | None,
     typer.Option(
         help="Comma-separated baselines from `allocenv list PROBLEM`, or `all`. By default, your agents are compared "
-        "with `naive,rule,pretrained`, where `rule` is the best heuristic. Without an agent, the default is `main`, "
-        "which adds the best search and uses fewer instances. Give a heuristic of your own as module:function."
+        "with `naive,heuristic,pretrained`. Without an agent, the default is `main`, which adds the best search "
+        "and uses fewer instances. Give a heuristic of your own as module:function."
     ),
 ]
 Seconds = Annotated[

@@ -3,7 +3,7 @@
 YOURS = "yours"
 INITIAL = "initial"
 NAIVE = "naive"
-RULE = "rule"
+HEURISTIC = "heuristic"
 SEARCH = "search"
 EXACT = "exact"
 PLANNER = "planner"
@@ -16,7 +16,7 @@ DESCRIPTIONS = {
     YOURS: "your agent",
     INITIAL: "the agent of yours that was fine-tuned",
     NAIVE: "the simplest sensible baseline",
-    RULE: "a policy without a network: a formula, or a trained linear policy",
+    HEURISTIC: "a policy without a network: a formula, or a trained linear policy",
     SEARCH: "tries many plans within the time limit",
     EXACT: "proves the optimum if it has the time",
     PLANNER: "all solvers together",
@@ -39,11 +39,6 @@ AGENT_SEARCHES = {
 
 #: These use all the time that they get.
 ANYTIME = (SEARCH, EXACT, PLANNER)
-
-
-def label(kind: str) -> str:
-    """Return the word that tables and pictures have for a kind."""
-    return "heuristic" if kind == RULE else kind
 
 
 def search_row(agent: str, search: str) -> str:

@@ -46,7 +46,7 @@ def trained_row(problem: str, agent: str, out: Path, steps: int | None) -> str:
 
 def result_cells(run: Path) -> list[str]:
     """Return the objective on the test instances, that of the best rule, and the verdict."""
-    results = allocenv.evaluate(run, against="rule")
+    results = allocenv.evaluate(run, against="heuristic")
     (row,) = overview_rows(results, results.problem)
     if not row.agent.legal:
         return ["", "", "failed: some episodes are invalid"]

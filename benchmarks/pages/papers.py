@@ -52,7 +52,7 @@ def measure(rebuilds: Rebuilds) -> dict[str, Any]:
     """Return the names of the two baselines, and the mean cost of each method."""
     names = list(rebuilds.methods.values())
     agents, others = (names, []) if rebuilds.is_agent else (None, names)
-    results = allocenv.evaluate(rebuilds.problem, agents, against=["naive,rule", *others], **rebuilds.options)
+    results = allocenv.evaluate(rebuilds.problem, agents, against=["naive,heuristic", *others], **rebuilds.options)
 
     costs = {summary.method: summary.objective.mean for summary in summarize(results)}
     return {"naive": results.naive, "heuristic": best_rule(results), "costs": costs}

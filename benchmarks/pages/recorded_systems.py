@@ -29,7 +29,12 @@ from benchmarks.smollm import report as smollm
 PAGE = ROOT / "docs" / "results" / "recorded_systems.md"
 FIGURES_FILE = STORED / "recorded_systems.json"
 
-ROLES = {kinds.NAIVE: "naive baseline", kinds.RULE: "heuristic", kinds.PRETRAINED: "agent", kinds.PLANNER: "search"}
+ROLES = {
+    kinds.NAIVE: "naive baseline",
+    kinds.HEURISTIC: "heuristic",
+    kinds.PRETRAINED: "agent",
+    kinds.PLANNER: "search",
+}
 
 
 class Evaluation(NamedTuple):
@@ -37,7 +42,7 @@ class Evaluation(NamedTuple):
 
     problem: str
     instances: str
-    against: str = "naive,rule,pretrained"
+    against: str = "naive,heuristic,pretrained"
     params: Mapping[str, Any] = {}
     usual_rule: str = ""
 
@@ -48,8 +53,8 @@ class Evaluation(NamedTuple):
 
 
 EVALUATIONS = {
-    "google-chunks": Evaluation("vm", "google", "naive,rule,pretrained,planner"),
-    "google-empty": Evaluation("vm", "google", "naive,rule,planner", {"objective": "empty"}, usual_rule="greedy"),
+    "google-chunks": Evaluation("vm", "google", "naive,heuristic,pretrained,planner"),
+    "google-empty": Evaluation("vm", "google", "naive,heuristic,planner", {"objective": "empty"}, usual_rule="greedy"),
     "hosting-placement": Evaluation("storage", "hosting"),
     "hosting-migration": Evaluation("storage/migration", "hosting", usual_rule="heat"),
     "san-francisco": Evaluation("task", "san_francisco", usual_rule="nearest"),
@@ -65,7 +70,7 @@ def measure(evaluation: Evaluation, processes: int | None) -> dict[str, Any]:
     assert heuristic is not None
 
     shown_rules = (heuristic, usual_rule)
-    summaries = [row for row in summarize(results) if row.kind != kinds.RULE or row.method in shown_rules]
+    summaries = [row for row in summarize(results) if row.kind != kinds.HEURISTIC or row.method in shown_rules]
     return {
         "origin": results.origin,
         "objective": results.objective,

@@ -44,7 +44,7 @@ def larger_table() -> tuple[list[str], list[list[str]]]:
         cells = []
         for factor, limit in zip(FACTORS, n_instances, strict=True):
             all_params = {**params, **{name: factor * size for name, size in sizes.items()}}
-            results = allocenv.evaluate(problem, against="rule,pretrained", limit=limit, params=all_params)
+            results = allocenv.evaluate(problem, against="heuristic,pretrained", limit=limit, params=all_params)
             (row,) = overview_rows(results, problem)
             difference, heuristic = row.agent.difference, abs(row.reference.objective.mean)
             gain = f"{-100 * difference.mean / heuristic:+.1f} ± {100 * difference.margin / heuristic:.1f}"

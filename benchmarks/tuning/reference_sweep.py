@@ -159,7 +159,7 @@ def play(problem: str, changes: tuple[tuple[str, Any], ...]) -> Outcome:
     sweep = SWEEPS[problem]
     params = {**sweep.base, **dict(changes)}
     available = solvers_of(allocenv.make_problem(problem, **params))
-    against = ["rule", *(name for name in sweep.heuristics.split(",") if name in available)]
+    against = ["heuristic", *(name for name in sweep.heuristics.split(",") if name in available)]
 
     results = allocenv.evaluate(
         problem, against=against, instances="validation", limit=sweep.n_instances, params=params, progress=False

@@ -168,7 +168,7 @@ def test_a_custom_solver_joins_the_general_heuristics(succeeds, caplog):
 def test_a_report_chooses_the_main_baselines_and_a_bound_is_printed():
     results = allocenv.evaluate(FIT_PACKING, limit=2)
 
-    assert results.kinds == {"first_fit": "naive", "best_fit": "rule"}
+    assert results.kinds == {"first_fit": "naive", "best_fit": "heuristic"}
     assert all(0 < results.bounds[row.instance] <= row.objective for row in results.rows)
     assert "Bound: no method can have a mean objective below" in results.to_markdown()
 

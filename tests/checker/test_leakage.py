@@ -261,7 +261,7 @@ def test_an_evaluation_replays_only_the_agents_with_code_of_the_users(replayed):
         "own_network": new_agent("budget", **{"agent_params.network": f"{__name__}:OwnNetwork"}),
     }
 
-    allocenv.evaluate("budget", agents, against="rule,pretrained", limit=1, params=SMALL_PARAMS["budget"])
+    allocenv.evaluate("budget", agents, against="heuristic,pretrained", limit=1, params=SMALL_PARAMS["budget"])
 
     assert set(replayed) == {"own_class", "own_network"}
 

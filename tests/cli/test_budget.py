@@ -119,7 +119,7 @@ def test_an_evaluation_on_a_generated_log_compares_the_papers_with_groups_of_8(c
 def test_an_evaluation_compares_the_log_with_its_simulation(cli, tmp_path):
     lines = [f"q{prompt},{8 * epoch if prompt % 4 else 4},8" for epoch in range(2) for prompt in range(80)]
     (tmp_path / "log.csv").write_text("\n".join(["prompt_id,correct,rollouts", *lines]))
-    status, out, _ = cli("evaluate", "budget", "--instances", "log.csv", "--against", "naive,rule", "--limit", 2)
+    status, out, _ = cli("evaluate", "budget", "--instances", "log.csv", "--against", "naive,heuristic", "--limit", 2)
     text = " ".join(out.split())
 
     assert status == 0

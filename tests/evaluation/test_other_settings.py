@@ -46,18 +46,18 @@ def test_the_cache_policies_that_never_win_are_baselines_but_no_rivals():
 
 
 def test_resizing_a_problem_for_its_instances_adds_no_rivals():
-    assert evaluate("task", "rule").methods == ["linear_cma"]
+    assert evaluate("task", "heuristic").methods == ["linear_cma"]
 
 
 @pytest.mark.parametrize("params", [{"preset": "material"}, {"horizon": 40.0}])
 def test_the_best_heuristic_for_the_setting_is_the_reference(params):
-    results = evaluate("task", "rule,greedy,patience,tuned_patience", limit=4, **params)
+    results = evaluate("task", "heuristic,greedy,patience,tuned_patience", limit=4, **params)
 
     assert best_rule(results) == results.to_pandas().objective.idxmax() == "greedy"
 
 
 def test_there_is_no_score_where_the_naive_baseline_wins():
-    results = evaluate("task", "naive,rule", limit=4, horizon=40.0)
+    results = evaluate("task", "naive,heuristic", limit=4, horizon=40.0)
 
     assert legend(results)[0] == "No score: on these instances, no heuristic beats the naive baseline, greedy."
 

@@ -19,7 +19,13 @@ from allocenv.evaluation.report.html import SavedEvaluation, render_report
 from allocenv.evaluation.results import Results
 
 #: The usable methods, from the simplest to the most laborious
-USABLE = {"greedy": "naive", "rule": "rule", "other_rule": "rule", "pretrained": "pretrained", "mine": "yours"}
+USABLE = {
+    "greedy": "naive",
+    "rule": "heuristic",
+    "other_rule": "heuristic",
+    "pretrained": "pretrained",
+    "mine": "yours",
+}
 KINDS = USABLE | {"oracle_best": "oracle", "annealing": "search", "mine_beam": "yours"}
 BASELINES = ("greedy", "rule", "other_rule")
 AGENTS = ("pretrained", "mine")

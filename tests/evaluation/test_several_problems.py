@@ -15,8 +15,8 @@ from tests.support.training import SHORT_TRAINING, SMALL_PARAMS
 
 pytestmark = pytest.mark.slow
 
-QUICK = {"against": "naive,rule", "limit": 2}
-QUICK_OPTIONS = ("--against", "naive,rule", "--limit", 2)
+QUICK = {"against": "naive,heuristic", "limit": 2}
+QUICK_OPTIONS = ("--against", "naive,heuristic", "--limit", 2)
 
 
 def short_config(name, agent="maskable_ppo", seed=0):
@@ -111,7 +111,7 @@ def test_the_command_prints_one_table_and_its_report_opens_with_that(runs, succe
 
 
 def test_baselines_that_are_named_get_a_table_for_each_problem(runs, succeeds):
-    out = succeeds("evaluate", runs / "vm", runs / "budget", "--against", "rule,random", "--limit", 2)
+    out = succeeds("evaluate", runs / "vm", runs / "budget", "--against", "heuristic,random", "--limit", 2)
 
     assert len(re.findall(r"^random ", out, re.M)) == 2
 
@@ -121,10 +121,13 @@ def test_baselines_that_are_named_get_a_table_for_each_problem(runs, succeeds):
     [
         (("--set", "n_pms=4"), "budget: there is no key params.n_pms"),
         (("--against", "greedy"), "budget: --against: expected names among"),
-        (("--against", "rule", "--reference", "look_ahead"), "budget: --reference: expected one of value_per_token"),
-        (("--against", "rule", "--agent", "vm_two_stage"), "budget: "),
-        (("runs/nowhere", "--against", "rule"), "runs/nowhere: expected a run"),
-        (("tsak", "--against", "rule"), "did you mean `task`"),
+        (
+            ("--against", "heuristic", "--reference", "look_ahead"),
+            "budget: --reference: expected one of value_per_token",
+        ),
+        (("--against", "heuristic", "--agent", "vm_two_stage"), "budget: "),
+        (("runs/nowhere", "--against", "heuristic"), "runs/nowhere: expected a run"),
+        (("tsak", "--against", "heuristic"), "did you mean `task`"),
     ],
 )
 def test_what_does_not_suit_every_problem_is_refused_before_any_is_evaluated(fails, monkeypatch, options, message):
@@ -159,7 +162,7 @@ def test_the_finished_problems_are_shown_if_a_later_one_is_stopped(runs, monkeyp
 
 
 def test_the_pictures_show_the_users_agent_beside_the_naive_baseline_although_others_are_better(runs, tmp_path, titles):
-    results = allocenv.evaluate(runs / "budget", against="naive,rule,oracle_rates", limit=1, out=tmp_path)
+    results = allocenv.evaluate(runs / "budget", against="naive,heuristic,oracle_rates", limit=1, out=tmp_path)
 
     assert results.to_pandas().index[0] != "maskable_ppo"
     assert titles == [

@@ -113,7 +113,7 @@ def test_a_built_in_problem_gets_its_verdict_only_from_evaluate(cli):
 
     assert "(heuristic: " in out
     assert not re.search("better|worse|undecided", out)
-    assert sorted(results.kinds.values()) == ["naive", "pretrained", "rule", "rule", "rule", "yours"]
+    assert sorted(results.kinds.values()) == [*3 * ["heuristic"], "naive", "pretrained", "yours"]
     assert results.kinds["pretrained"] == "pretrained"
     assert len(results.labels) == 100
 
@@ -123,7 +123,7 @@ def test_the_length_of_its_episodes_sets_the_test_instances_of_a_users_problem(o
     monkeypatch.setattr("allocenv.evaluation.inputs.setting.MAX_TEST_INSTANCES", 400)
     monkeypatch.setattr("allocenv.evaluation.inputs.setting.TEST_DECISIONS", 30 * N_PURCHASES)
 
-    assert len(allocenv.evaluate(SHOP, against="rule", **options).labels) == n_instances
+    assert len(allocenv.evaluate(SHOP, against="heuristic", **options).labels) == n_instances
 
 
 def test_validation_instances_give_a_difference_but_no_verdict():

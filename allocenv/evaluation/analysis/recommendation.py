@@ -13,7 +13,7 @@ from allocenv.evaluation.analysis.summary import MethodSummary, difference_betwe
 
 MIN_GAIN = 0.01  # a smaller relative gain is not worth a more laborious method
 
-BASELINES = (kinds.NAIVE, kinds.RULE)
+BASELINES = (kinds.NAIVE, kinds.HEURISTIC)
 AGENTS = (kinds.PRETRAINED, kinds.INITIAL, kinds.YOURS)  # from the simplest choice to the most laborious
 
 

@@ -142,10 +142,10 @@ def default_reference(results: ResultData) -> str:
 
     A win over a method that is worse than random play says nothing, so random play then takes its place.
     """
-    preferences = {kinds.RULE: 0, kinds.NAIVE: 0, kinds.INITIAL: 2, kinds.YOURS: 2, kinds.ORACLE: 3}
+    preferences = {kinds.HEURISTIC: 0, kinds.NAIVE: 0, kinds.INITIAL: 2, kinds.YOURS: 2, kinds.ORACLE: 3}
 
     def rank(method: str) -> tuple[bool, int, float]:
-        preference = preferences.get(results.kinds.get(method, kinds.RULE), 1)
+        preference = preferences.get(results.kinds.get(method, kinds.HEURISTIC), 1)
         return not is_valid(results, method), preference, values_by_instance(results, method).mean()
 
     reference = best_rule(results) or min(results.methods, key=rank)
@@ -272,7 +272,7 @@ def margin_over_trainings(results: ResultData, method: str, other: str) -> float
 
 def _summarize_method(results: ResultData, method: str, reference: str, scale: Scale | None) -> MethodSummary:
     rows = [row for row in results.rows if row.method == method]
-    kind = results.kinds.get(method, kinds.RULE)
+    kind = results.kinds.get(method, kinds.HEURISTIC)
     valid = is_valid(results, method)
     method_gaps = gaps(results, method)
     existing_gaps = method_gaps[~np.isnan(method_gaps)]

@@ -22,8 +22,8 @@ from allocenv.utils.display.spelling import parse_names
 from allocenv.utils.errors import ArgumentError, UserError
 
 MAIN = "main"  # in `against`: the naive method, the best rule, the best search and the pretrained agent
-ROLES = (MAIN, kinds.NAIVE, kinds.RULE, kinds.PRETRAINED)  # in `against`, these stand for methods of each problem
-FOR_VERDICT = ",".join([kinds.NAIVE, kinds.RULE, kinds.PRETRAINED])  # all that the verdict on an agent needs
+ROLES = (MAIN, kinds.NAIVE, kinds.HEURISTIC, kinds.PRETRAINED)  # in `against`, these stand for methods of each problem
+FOR_VERDICT = ",".join([kinds.NAIVE, kinds.HEURISTIC, kinds.PRETRAINED])  # all that the verdict on an agent needs
 PUBLISHED_PREFIX = "published_"  # of the rows with results from the literature
 
 KIND_BY_ROLE = {"anytime": kinds.SEARCH, "external": kinds.SEARCH, "exact": kinds.EXACT}
@@ -67,7 +67,7 @@ def choose_baselines(
     naive, rules = scale_methods(problem, with_rivals)
     baselines_for = spec_of(problem).report.baselines
     pretrained = [name for name in available if baselines_for and name == baselines_for(problem).pretrained]
-    names_by_role = {kinds.NAIVE: [naive], kinds.RULE: rules, kinds.PRETRAINED: pretrained}
+    names_by_role = {kinds.NAIVE: [naive], kinds.HEURISTIC: rules, kinds.PRETRAINED: pretrained}
 
     words = [word.strip() for word in against.split(",")]
     names = []
@@ -106,7 +106,7 @@ def kind_of(problem: Problem, name: str, solver: SolverSpec) -> str:
     if name == RANDOM or (spec.report.baselines and name == spec.report.baselines(problem).naive):
         return kinds.NAIVE
     if spec.report.baselines and name in scale_methods(problem, with_rivals=True)[1]:
-        return kinds.RULE  # even if its weights were tuned
+        return kinds.HEURISTIC  # even if its weights were tuned
     if name.startswith(ORACLE):
         return kinds.ORACLE
     if name.startswith(PUBLISHED_PREFIX):
@@ -115,7 +115,7 @@ def kind_of(problem: Problem, name: str, solver: SolverSpec) -> str:
         return kinds.PLANNER
     if solver.learned:
         return kinds.LEARNED if name in spec.online_learners else kinds.PRETRAINED
-    return KIND_BY_ROLE.get(solver.role, kinds.RULE)
+    return KIND_BY_ROLE.get(solver.role, kinds.HEURISTIC)
 
 
 def takes_one_pass(problem: Problem, name: str, solver: SolverSpec) -> bool:

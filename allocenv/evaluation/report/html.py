@@ -202,9 +202,7 @@ def _evaluation(
 
 def _explain_kinds(summaries: Sequence[MethodSummary]) -> str:
     shown_kinds = {summary.kind for summary in summaries}
-    return " ".join(
-        f"{kinds.label(kind).capitalize()}: {text}." for kind, text in kinds.DESCRIPTIONS.items() if kind in shown_kinds
-    )
+    return " ".join(f"{kind.capitalize()}: {text}." for kind, text in kinds.DESCRIPTIONS.items() if kind in shown_kinds)
 
 
 def _table_row(summary: MethodSummary, results: Results, reference: str) -> list[Cell]:

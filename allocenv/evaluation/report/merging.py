@@ -8,7 +8,7 @@ from pathlib import Path
 from allocenv.agents.files.runs import EVALUATIONS_FOLDER
 from allocenv.core.reporting.rows import Row
 from allocenv.evaluation.analysis.result_data import BACKGROUND, ResultData
-from allocenv.evaluation.kinds import YOURS
+from allocenv.evaluation.kinds import HEURISTIC, YOURS
 from allocenv.evaluation.report.html import SavedEvaluation
 
 
@@ -112,7 +112,7 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
 
         name = f"{method} ({second.folder})" if existing_objectives else method
         rows += [replace(row, method=name) for row in second.results.rows if row.method == method]
-        kinds[name] = second.results.kinds.get(method, "rule")
+        kinds[name] = second.results.kinds.get(method, HEURISTIC)
         if method in second.results.warnings:
             warnings[name] = second.results.warnings[method]
         if method in second.results.checkpoints:

@@ -78,7 +78,7 @@ def episode_title(row: Row, kind: str) -> str:
     if row.method == kind == kinds.PRETRAINED:
         return f"The pretrained agent on {row.instance}"
 
-    role = "your agent" if kind == kinds.YOURS else kinds.label(kind)
+    role = "your agent" if kind == kinds.YOURS else kind
     return f"{row.method} ({role}) on {row.instance}"
 
 

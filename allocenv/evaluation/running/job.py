@@ -207,7 +207,7 @@ class EvaluationJob:
         methods = {}
         for name, runs in self.agents.items():
             problem = problem_for(runs[0], self.setting.problem)
-            kind = kinds.RULE if name in self.own_rules else kinds.INITIAL if runs[0].is_initial else kinds.YOURS
+            kind = kinds.HEURISTIC if name in self.own_rules else kinds.INITIAL if runs[0].is_initial else kinds.YOURS
             methods[name] = Method([episode_solver(agent) for agent in runs], kind, problem=problem)
             if all(gains_from_batches(agent, problem) for agent in runs):
                 methods[name] = replace(methods[name], batch_solvers=[batch_solver(agent) for agent in runs])

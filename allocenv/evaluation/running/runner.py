@@ -38,7 +38,7 @@ class Method:
     """A solver or a policy in an evaluation."""
 
     solvers: Sequence[Solver]  # one, or one for each training run of an agent
-    kind: str = kinds.RULE
+    kind: str = kinds.HEURISTIC
     limit: float = np.inf  # in seconds of the counted clock
     problem: Problem | None = None  # the problem with the method's own `interface_params`, if they differ
     batch_solvers: Sequence[BatchSolver] = ()  # if given, the runner calls them in place of `solvers`

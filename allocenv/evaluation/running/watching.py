@@ -70,7 +70,7 @@ def animate(job: EvaluationJob, max_frames: int, show_progress: ShowProgress) ->
     """
     job = replace(job, against=kinds.NAIVE if job.agents else f"{kinds.NAIVE},{kinds.PRETRAINED}")
     if len(job.methods) == 1:
-        job = replace(job, against=f"{kinds.NAIVE},{kinds.RULE}")
+        job = replace(job, against=f"{kinds.NAIVE},{kinds.HEURISTIC}")
 
     setting = job.setting
     label = ObjectiveLabel.of(setting.problem)

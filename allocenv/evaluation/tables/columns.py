@@ -114,7 +114,7 @@ def difference_cell(summary: MethodSummary, results: ResultData, reference: str)
 def main_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
     """Return the cells that follow the method's name in every format."""
     return [
-        Cell("kind", kinds.label(summary.kind)),
+        Cell("kind", summary.kind),
         score_cell(summary, results),
         objective_cell(summary, results),
         *([gap_cell(summary, results)] if results.best_known else []),

@@ -392,7 +392,7 @@ def _describe_scale(results: ResultData) -> str:
             name for name in dict.fromkeys([*results.rules, results.naive]) if name and not is_valid(results, name)
         ]
         if set(lacking).isdisjoint(results.methods):
-            return "To get a score, add naive,rule to --against."
+            return "To get a score, add naive,heuristic to --against."
         return f"No score: it needs valid results of {', '.join(lacking)}."
     return "No score: the problem has no best heuristic."
 

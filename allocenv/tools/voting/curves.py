@@ -79,7 +79,7 @@ def compare_methods(
     """
     recordings = _recordings_of(source)
     method_kinds = {BASELINE: kinds.NAIVE}
-    method_kinds |= {name: kinds.RULE for name in _choose_methods(source, names, recordings) if name != BASELINE}
+    method_kinds |= {name: kinds.HEURISTIC for name in _choose_methods(source, names, recordings) if name != BASELINE}
 
     def run_task(task: TaskName) -> list[dict[str, Any]]:
         name, seed = task.split("/")

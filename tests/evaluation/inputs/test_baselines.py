@@ -39,7 +39,7 @@ def evaluate(problem, agents=None, **options):
 
 def test_by_default_only_the_available_main_baselines_are_shown():
     results = evaluate(ToyWithBaselines())
-    assert results.kinds == {"first_fit": kinds.NAIVE, "best_rule": kinds.RULE, "local_search": kinds.SEARCH}
+    assert results.kinds == {"first_fit": kinds.NAIVE, "best_rule": kinds.HEURISTIC, "local_search": kinds.SEARCH}
 
 
 def test_main_can_be_combined_with_other_names():
@@ -63,7 +63,7 @@ def test_a_problem_that_names_no_main_baselines_shows_all_but_the_general_oracle
 
 def test_an_agent_with_the_name_of_a_baseline_keeps_it():
     results = evaluate(ToyWithBaselines(), {"best_rule": lambda obs: obs["action_mask"].argmax()}, against="best_rule")
-    assert results.kinds == {"best_rule": kinds.YOURS, "built-in best_rule": kinds.RULE}
+    assert results.kinds == {"best_rule": kinds.YOURS, "built-in best_rule": kinds.HEURISTIC}
 
 
 def test_a_misspelt_baseline_gets_a_suggestion():
@@ -97,4 +97,4 @@ def test_a_baseline_that_its_limit_stops_is_marked(seconds, is_cut_off):
 
 
 def test_a_tuned_linear_rule_is_a_rule():
-    assert evaluate("missions", against="linear").kinds == {"linear": kinds.RULE}
+    assert evaluate("missions", against="linear").kinds == {"linear": kinds.HEURISTIC}

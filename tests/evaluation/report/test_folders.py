@@ -18,7 +18,7 @@ from tests.support.training import train_briefly
 SECRET = b"not,for,anyone,else"
 
 
-def evaluation(problem=SHOP, against="rule"):
+def evaluation(problem=SHOP, against="heuristic"):
     return allocenv.evaluate(problem, against=against, limit=2)
 
 
@@ -74,11 +74,11 @@ def test_no_link_leads_a_private_file_into_the_report(names, fails):
 
 def test_evaluations_share_a_table_only_if_their_problem_and_their_baselines_agree(monkeypatch):
     first = evaluation()
-    assert n_tables(first, evaluation(against="naive,rule")) == 1
+    assert n_tables(first, evaluation(against="naive,heuristic")) == 1
     assert n_tables(first, evaluation(MALL, against="naive")) == 2
 
     monkeypatch.setattr(Shop, "tax", 3.0)
-    assert n_tables(first, evaluation(against="naive,rule")) == 2
+    assert n_tables(first, evaluation(against="naive,heuristic")) == 2
 
 
 @pytest.mark.slow

@@ -31,10 +31,10 @@ KIND_BY_METHOD = {
     "two_stage": kinds.PRETRAINED,
     "greedy": kinds.NAIVE,
     "oracle_search": kinds.ORACLE,
-    "first_fit": kinds.RULE,
-    "best_fit": kinds.RULE,
+    "first_fit": kinds.HEURISTIC,
+    "best_fit": kinds.HEURISTIC,
     "random <b>": kinds.NAIVE,
-    "peek": kinds.RULE,
+    "peek": kinds.HEURISTIC,
 }
 
 UNFOLD = 'document.querySelectorAll("details").forEach((details) => { details.open = true; });'

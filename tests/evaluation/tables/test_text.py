@@ -197,7 +197,7 @@ def test_another_reference_leaves_the_scores_as_they_are():
     ("results", "sentence"),
     [
         (results_by_instance(rule=[1, 5], other_rule=[6, 6], greedy=[4, 4]), "the lead of rule over greedy is not"),
-        (results_by_instance(rule=[1, 1.1], greedy=[4, 4]), "To get a score, add naive,rule to --against."),
+        (results_by_instance(rule=[1, 1.1], greedy=[4, 4]), "To get a score, add naive,heuristic to --against."),
     ],
 )
 def test_without_a_scale_a_sentence_takes_the_place_of_the_score(results, sentence):

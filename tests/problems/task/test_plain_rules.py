@@ -193,7 +193,7 @@ def test_a_generated_file_plays_as_it_was_generated(preset, succeeds):
 
 
 def test_naming_the_default_preset_adds_no_rivals():
-    assert evaluate("validation", "rule", preset="rbf").methods == ["linear_cma"]
+    assert evaluate("validation", "heuristic", preset="rbf").methods == ["linear_cma"]
 
 
 def test_files_of_different_presets_are_not_played_together():
@@ -321,7 +321,7 @@ def test_the_oldest_task_is_served_first_whatever_its_slot(problem, method):
 def test_nearest_and_rate_compete_for_the_reference_on_files(problem):
     write_busy_day(0)
 
-    assert {"nearest", "rate"} <= set(evaluate(against="rule", problem=problem).rules)
+    assert {"nearest", "rate"} <= set(evaluate(against="heuristic", problem=problem).rules)
 
 
 @pytest.mark.slow

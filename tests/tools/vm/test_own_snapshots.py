@@ -43,7 +43,7 @@ def overloaded(tmp_path):
 
 
 def test_evaluate_takes_the_objective_that_plan_chooses(small_nodes):
-    results = evaluate(small_nodes, against="rule")
+    results = evaluate(small_nodes, against="heuristic")
 
     assert allocenv.plan("vm", small_nodes, seconds=0.1).document.objective == "empty"
     assert results.to_pandas().objective["fewest_first"] == -0.5

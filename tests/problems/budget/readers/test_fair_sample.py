@@ -84,7 +84,9 @@ def test_plan_and_train_warn_of_a_filtered_log():
 
 @pytest.mark.slow
 def test_a_filtered_log_gets_a_caution_and_no_advice():
-    results = allocenv.evaluate("budget", instances=write_filtered_log(), against="naive,rule", limit=2, progress=False)
+    results = allocenv.evaluate(
+        "budget", instances=write_filtered_log(), against="naive,heuristic", limit=2, progress=False
+    )
 
     assert "Caution: the log seems to be filtered" in str(results)
     assert results.data_fault == "the log seems to be filtered"

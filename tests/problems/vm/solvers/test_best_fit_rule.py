@@ -62,7 +62,7 @@ def test_the_plan_ends_at_the_goal():
 
 @pytest.mark.data
 def test_it_is_the_best_heuristic_on_googles_clusters():
-    results = allocenv.evaluate("vm", instances="google_validation", against="naive,rule", limit=4, progress=False)
+    results = allocenv.evaluate("vm", instances="google_validation", against="naive,heuristic", limit=4, progress=False)
 
     table = results.to_pandas()
     assert table.objective.idxmin() == "best_fit"
