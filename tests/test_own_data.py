@@ -76,7 +76,9 @@ def test_every_problem_is_fine_tuned_and_judged_on_data_that_it_has_not_seen(pro
     assert {"pretrained", *results.rules} <= set(results.methods)
     assert not results.warnings
     assert not any(results.exposures.values())
-    assert re.search(r"(Use |too little data to decide: ).*(\d%|equal)", repr(result))
+    choice = "by the simulation alone, use" if problem == "budget" else "Use"
+    assert re.search(rf"({choice} |too little data to decide: ).*(\d%|equal)", repr(result))
+    assert ("other disks" in repr(result)) == problem.startswith("storage")
     assert (results.folder / "results.json").is_file()
     assert allocenv.evaluate(result, against=[]).fingerprints == results.fingerprints
     assert (result.verdict is None) == problem.startswith("storage")  # one trace gives no interval
@@ -329,6 +331,17 @@ def test_a_second_round_is_compared_with_the_first_and_cannot_replace_it():
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("has_verdict", [False, True])
+def test_a_run_says_once_that_it_has_kept_its_initial_weights(caplog, has_verdict):
+    days = write_days("days", range(6)) if has_verdict else None
+    result = train("missions", {"train.learning_rate": 0.5}, input=days, init="missions_two_stage")
+
+    assert result.best.validation.step == 0
+    assert ("Fine-tuning did not help." in repr(result)) == has_verdict
+    assert ("no checkpoint beat the initial weights" in caplog.text) != has_verdict
+
+
+@pytest.mark.slow
 def test_a_run_knows_its_input_by_any_path_and_takes_no_other_file_for_it(cli, fails, caplog):
     run = train("storage", {"episode": 20}, input=write_trace(n_requests=300))
     options = [f"--set={setting}" for setting in format_assignments(BRIEF | {"episode": 20})]
@@ -441,4 +454,12 @@ def test_voting_reads_other_columns():
 
 
 def test_a_second_input_is_refused_and_not_ignored(fails):
-    assert "--input was given several times" in fails("train", "storage", "--input", "a.csv", "--input", "b.csv")
+    assert "--input takes one path" in fails("train", "storage", "--input", "a.csv", "--input", "b.csv")
+
+
+@pytest.mark.parametrize(("command", "option"), [("train", "--input"), ("evaluate", "--instances")])
+def test_the_files_of_a_shell_pattern_are_not_taken_for_configs_or_runs(fails, command, option):
+    for name in ("a.csv", "b.csv"):
+        Path(name).touch()
+
+    assert f"{option} takes one path, but got a.csv and b.csv" in fails(command, "storage", option, "a.csv", "b.csv")

@@ -145,6 +145,12 @@ class RunConfig:
             source = params.get("source", getattr(problem_class, "source", None))
             validate_generator_params(problem_class, source, names)
 
+        for name, value in config.train_params.items():
+            key = f"train_params.{name}"
+            if f"params.{name}" in config.search and key in layers.users_keys:
+                expected = f"no value, since [search] sets params.{name} for training too"
+                raise ConfigError(layers.source_of(key), key, value, expected)
+
         given = {".".join(key.split(".")[:2]) for key in (*layers.users_keys, *layers.recipe)}
         completed_config: RunConfig = agent_class(config.agent).config_for_problem(config, given)
         return completed_config

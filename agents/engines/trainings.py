@@ -13,7 +13,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.builders import agent_builder
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.engines.rivals import Rivals, TrainedRun
-from allocenv.agents.files.checkpoint import Checkpoints, read_header
+from allocenv.agents.files.checkpoint import Checkpoints
 from allocenv.agents.files.runs import CHECKPOINTS_FOLDER
 from allocenv.agents.registry import agent_class
 from allocenv.agents.shards.rank import RankLostError
@@ -62,8 +62,6 @@ class Training:
         result = self._run_with_restarts(engine, stop_requested, iteration_callback)
         if result.was_interrupted:
             return None
-        if result.finished and result.best and read_header(result.best).step == 0:
-            _log.warning("Warning: no checkpoint beat the initial weights, so the agent of %s has those.", self.name)
 
         self.rivals.baselines = result.baselines or self.rivals.baselines
         console = report_console(stderr=True, quiet=self.is_alone or not self.progress)

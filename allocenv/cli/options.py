@@ -1,9 +1,13 @@
 """Options that several commands share."""
 
+import os
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
+
+from allocenv.utils.errors import UserError
 
 AGENT_SOURCES = (
     "a run folder, a checkpoint in it, a pretrained name, a .safetensors file, a function or torch module as "
@@ -93,3 +97,13 @@ def parse_settings(
 
     reading_params = {"params.columns": columns, "params.format": file_format}
     return parse_assignments(assignments or []) | {key: value for key, value in reading_params.items() if value}
+
+
+def validate_single_path(option: str, paths: Sequence[str], arguments: Sequence[str]) -> None:
+    """Raise UserError if an option has several paths. Of `*.csv`, a shell passes all but the first as arguments."""
+    data_suffixes = {Path(path).suffix for path in paths if os.path.isfile(path)} - {".toml"}
+    paths = [*paths, *(name for name in arguments if os.path.isfile(name) and Path(name).suffix in data_suffixes)]
+
+    if len(paths) > 1:
+        advice = "Put your files into one folder, and name that"
+        raise UserError(f"{option} takes one path, but got {paths[0]} and {paths[1]}. {advice}.")

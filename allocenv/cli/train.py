@@ -6,10 +6,18 @@ from typing import Annotated
 import typer
 
 import allocenv
-from allocenv.cli.options import Address, Columns, Engine, Format, Overrides, Processes, parse_settings
+from allocenv.cli.options import (
+    Address,
+    Columns,
+    Engine,
+    Format,
+    Overrides,
+    Processes,
+    parse_settings,
+    validate_single_path,
+)
 from allocenv.utils.display.console import report_console
 from allocenv.utils.display.shell import command_line
-from allocenv.utils.errors import UserError
 
 OTHER_DATA = "OTHER_DATA"  # a placeholder in the suggested command
 EXIT_INTERRUPTED = 130  # the shell's exit status for Ctrl-C
@@ -77,8 +85,7 @@ def train_command(
     Several runs, a PPO with --widen, and cma_es use the cores of this machine, or with `--engine ray` those of a
     cluster. The weights do not depend on where they run, and a run may resume elsewhere.
     """
-    if input and len(input) > 1:
-        raise UserError("--input was given several times. Put those files into one folder, and name that.")
+    validate_single_path("--input", input or [], configs)
 
     settings = parse_settings(overrides, columns, file_format)
     if steps is not None:

@@ -169,10 +169,17 @@ def test_with_too_little_data_the_advice_gives_the_lead_and_what_would_settle_it
     assert describe_recommendation(replace(results, has_more=True)).endswith(f"with --limit {n_needed}.")
 
 
-def test_the_remedy_for_a_trace_rules_out_its_next_files():
-    results = replace(results_of(rule=[100], mine=[80]), problem="storage/migration")
+def test_a_problem_can_say_which_files_would_settle_the_choice():
+    results = replace(results_of(rule=[100], mine=[80]), more_data_hint="Take other disks.")
 
-    assert describe_recommendation(results).endswith("since consecutive files count as one trace.")
+    assert describe_recommendation(results).endswith("with --instances FOLDER. Take other disks.")
+
+
+@pytest.mark.parametrize(("mine", "chosen"), [(80, "mine"), (100, "the heuristic rule"), (120, "the heuristic rule")])
+def test_a_problems_caveat_precedes_every_choice(mine, chosen):
+    results = replace(results_of(rule=3 * [100], mine=around(mine)), advice_caveat="On paper")
+
+    assert describe_recommendation(results).startswith(f"On paper, use {chosen}")
 
 
 def test_many_pieces_of_one_recording_or_many_seeds_are_too_little_data():

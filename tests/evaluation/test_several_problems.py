@@ -9,6 +9,7 @@ from matplotlib.figure import Figure
 
 import allocenv
 from allocenv.evaluation.files.result_files import read_results
+from allocenv.evaluation.files.saving import save_results
 from allocenv.evaluation.running import drawing, several
 from allocenv.utils.display.plotting import name_figure
 from tests.support.training import SHORT_TRAINING, SMALL_PARAMS
@@ -141,6 +142,13 @@ def test_a_folder_with_earlier_results_is_refused(runs, succeeds, fails):
     baselines_only = ("evaluate", "vm", *(f"--set={name}={value}" for name, value in SMALL_PARAMS["vm"].items()))
 
     assert "--out: out holds an earlier evaluation" in fails(*baselines_only, "--out", "out")
+
+
+def test_results_that_another_command_has_saved_meanwhile_are_not_replaced(runs, succeeds):
+    succeeds("evaluate", runs / "vm", *QUICK_OPTIONS, "--out", "out")
+
+    with pytest.raises(allocenv.UserError, match="holds an earlier evaluation"):
+        save_results(read_results(Path("out")), lambda results: [], Path("out"))
 
 
 def test_the_finished_problems_are_shown_if_a_later_one_is_stopped(runs, monkeypatch, capsys):

@@ -68,6 +68,8 @@ class Report(NamedTuple):
         best_known: the best known objective by the name of an instance, with its natural sign. Tables then show gaps.
         data_fault: (problem) -> why the user's data in its source cannot decide which method to use, as a clause such
             as `the log seems to be filtered`; empty if it can.
+        advice_caveat: words that precede "use METHOD" in the advice, if the objective is only a proxy.
+        more_data_hint: a sentence on which files count as independent, for when there are too few to decide.
     """
 
     baselines: Callable[[Any], Baselines] | None = None
@@ -82,3 +84,5 @@ class Report(NamedTuple):
     metric_labels: Mapping[str, str] = {}
     outside_training: Callable[[Any, Mapping[str, Any]], str] = lambda problem, training_params: ""
     data_fault: Callable[[Any], str] = lambda problem: ""
+    advice_caveat: str = ""
+    more_data_hint: str = ""

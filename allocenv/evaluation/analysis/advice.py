@@ -55,22 +55,20 @@ class _Wording:
         """Return the sentences that name the method and its lead, or say what would settle the choice."""
         chosen, contender = recommendation.method, recommendation.contender
         if contender is None:
-            return f"Use {self._name(baseline)}, since your agent has invalid plans."
+            return f"{self._use(baseline)}, since your agent has invalid plans."
 
         lead = self._lead(contender, baseline)
         if chosen is None:
             finding = f"There is too little data to decide: {self._name(contender)} is {lead}"
             return f"{finding}, {self._doubt()}. {self._remedy(contender, baseline)}"
         if chosen is contender:
-            return f"Use {self._name(chosen)}: it is {lead}."
+            return f"{self._use(chosen)}: it is {lead}."
 
         agent = self.best_by_kind.get(kinds.YOURS, contender)
         finding = f"{'your agent' if agent.kind == kinds.YOURS else self._name(agent)} is {_difference(agent, chosen)}"
         if has_significant_lead(self.results, chosen, agent):
-            return f"Use {self._name(chosen)}: {finding}."
-        return (
-            f"Use {self._name(chosen)}, which is simpler: {finding}, and the data rules out a gain of {MIN_GAIN:.0%}."
-        )
+            return f"{self._use(chosen)}: {finding}."
+        return f"{self._use(chosen)}, which is simpler: {finding}, and the data rules out a gain of {MIN_GAIN:.0%}."
 
     def fine_tuning(self) -> str:
         """Return a sentence on whether fine-tuning has helped the user's best agent, if that is fine-tuned."""
@@ -122,9 +120,11 @@ class _Wording:
             return f"To settle it, evaluate once more with --limit {n_needed}."
 
         remedy = f"To settle it, evaluate on about {n_needed:,} independent files, with --instances FOLDER."
-        if results.problem.startswith("storage"):
-            remedy += " Take them from other disks or other weeks, since consecutive files count as one trace."
-        return remedy
+        return f"{remedy} {results.more_data_hint}".strip()
+
+    def _use(self, summary: MethodSummary) -> str:
+        caveat = self.results.advice_caveat
+        return f"{caveat}, use {self._name(summary)}" if caveat else f"Use {self._name(summary)}"
 
     def _name(self, summary: MethodSummary) -> str:
         if summary.method in self.names:

@@ -48,6 +48,8 @@ class ResultData:
     origin: str = ""  # where the instances come from, such as `synthetic data`
     exposures: Mapping[str, Exposure] = field(default_factory=dict)  # method with weights -> its highest exposure
     data_fault: str = ""  # why these instances cannot decide which method to use, as a clause
+    advice_caveat: str = ""  # see `Report`
+    more_data_hint: str = ""  # likewise
     searches: Mapping[str, str] = field(default_factory=dict)  # method -> the agent with which it searches
     has_more: bool = False  # whether a higher limit would give more instances
 

@@ -30,22 +30,37 @@ def conclude(
 
     evaluations = {}
     for name, rivals in TrainResult(tuple(runs)).problems.items():
-        if not all(map(_is_tested, rivals.runs)):
-            continue
-
-        config = rivals.best.config
-        folders = [run.folder for run in rivals.runs]
-        try:
-            results = evaluate(folders, _initial_agent(config), save=config.input is not None)
-        except UserError as error:  # the runs are sound, and the caller needs them
-            _log.warning("No verdict: %s", error)
-        else:
-            assert isinstance(results, Results)
+        if (results := _evaluation_of(rivals, evaluate)) is not None:
             evaluations[name] = results
+        else:
+            _warn_of_initial_weights(rivals.runs)  # a verdict would say so itself
 
     result = TrainResult(tuple(runs), evaluations)
     result.print_verdicts(console)
     return result
+
+
+def _evaluation_of(rivals: TrainResult, evaluate: Callable[..., Results | ResultsByProblem]) -> Results | None:
+    """Return the evaluation of one problem's runs; None if they get no verdict."""
+    if not all(map(_is_tested, rivals.runs)):
+        return None
+
+    config = rivals.best.config
+    folders = [run.folder for run in rivals.runs]
+    try:
+        results = evaluate(folders, _initial_agent(config), save=config.input is not None)
+    except UserError as error:  # the runs are sound, and the caller needs them
+        _log.warning("No verdict: %s", error)
+        return None
+
+    assert isinstance(results, Results)
+    return results
+
+
+def _warn_of_initial_weights(runs: Sequence[TrainedRun]) -> None:
+    for run in runs:
+        if run.validation.step == 0:
+            _log.warning("Warning: no checkpoint beat the initial weights, so the agent of %s has those.", run.folder)
 
 
 def _is_tested(run: TrainedRun) -> bool:

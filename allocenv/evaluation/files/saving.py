@@ -46,6 +46,7 @@ def chart_files(charts: Mapping[str, Picture], origin: str) -> list[PictureFile]
 
 def save_results(results: Results, draw_fn: Callable[[Results], Sequence[PictureFile]], folder: Path) -> list[Path]:
     """Write the results, their table and the pictures that `draw_fn` returns into a folder. Return the files' paths."""
+    validate_unused(folder)  # another command may have taken it while this one ran
     write_results(results, folder)  # first, so that the results are safe even if drawing fails
 
     pictures = draw_fn(results)

@@ -145,7 +145,7 @@ def _results_without_rows(
     setting = job.setting
     methods = runner.rounds[-1]
     objective = ObjectiveLabel.of(setting.problem)
-    source_of = spec_of(setting.problem).report.source
+    report = spec_of(setting.problem).report
     naive, rules = job.scale_rows()
 
     exposures = find_exposures(job)
@@ -165,7 +165,7 @@ def _results_without_rows(
         problem_by_method={name: method.problem or runner.problem for name, method in methods.items()},
         instance_by_label=dict(setting.instances),
         fingerprints={label: fingerprint(instance) for label, instance in setting.instances},
-        sources={label: source for label, instance in setting.instances if (source := source_of(instance))},
+        sources={label: source for label, instance in setting.instances if (source := report.source(instance))},
         params=job.shown_params,
         provenance={**provenance(), "seed": job.seed},
         details={
@@ -184,6 +184,8 @@ def _results_without_rows(
         origin=setting.origin,
         exposures={row: max(by_instance) for row, by_instance in exposures.items()},
         data_fault=setting.data_fault,
+        advice_caveat=report.advice_caveat,
+        more_data_hint=report.more_data_hint,
         searches=job.searching_rows(),
         has_more=setting.has_more,
     )

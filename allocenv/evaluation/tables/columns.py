@@ -11,7 +11,6 @@ from allocenv.core.reporting.decimals import decimals_for, format_number
 from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.score import score_decimals
 from allocenv.core.reporting.statistics import Interval
-from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, mean_gap, row_gaps, values_by_instance
 

@@ -110,6 +110,7 @@ REPORT = Report(
     baselines=lambda problem: BASELINES,
     notes=notes,
     data_fault=data_fault,
+    advice_caveat="Judging by the simulation alone",
     excerpt=excerpt,
     table=table,
 )

@@ -248,4 +248,5 @@ REPORT = Report(
     curves=episode_curves,
     table=table,
     draw=draw,
+    more_data_hint="Take them from other disks or other weeks, since consecutive files count as one trace.",
 )

@@ -104,3 +104,8 @@ def test_a_search_that_is_not_a_table_is_refused(tmp_path):
 
     with pytest.raises(ConfigError, match=r"search: found 3, expected a table"):
         RunConfig.load(path)
+
+
+def test_a_value_for_training_that_the_search_would_drop_is_refused(file):
+    with pytest.raises(ConfigError, match=r"sets params\.n_pms for training too"):
+        RunConfig.load(file, {"train_params.n_pms": 3})
