@@ -8,6 +8,7 @@ repeated. Without a FOLDER, the page is written from the stored results.
 
 import argparse
 import json
+import math
 import re
 import subprocess
 import sys
@@ -20,7 +21,8 @@ import allocenv
 from allocenv.agents.base import build_for_acting
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.core import Array
-from allocenv.core.reporting.statistics import difference_interval, margin_of_error
+from allocenv.core.reporting.differences import format_difference
+from allocenv.core.reporting.statistics import Interval, difference_interval, margin_of_error
 from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.problems.registry import make_problem, solvers_of
 from allocenv.utils.code.provenance import machine, provenance
@@ -85,6 +87,11 @@ def mean_and_margin(*by_seed: Array) -> list[float]:
     return [interval.mean, interval.margin]
 
 
+def in_words(percent: float, margin: float = math.nan) -> str:
+    """Return a mean of `percentages` as every table shows a difference."""
+    return format_difference(Interval(percent, percent - margin, percent + margin), baseline_cost=100)
+
+
 def train_and_test(name: str, seeds: range, folder: Path) -> dict[str, Any]:
     """Return the figures of each seed, and those of all together."""
     case = CASES[name]
@@ -120,9 +127,9 @@ def write_page() -> None:
     problem_rows, seed_rows = [], []
     for name in filter(stored.__contains__, CASES):
         figures = stored[name]["figures"]
-        named = "{:+.2f} ± {:.2f}".format(*figures["named"])
-        controls = [f"{figures[method][0]:+.0f}" for method in CONTROLS]
-        means = [f"{figures[method][0]:+.2f}" if method in figures else "–" for method in (*LEARNERS, OPTIMUM)]
+        named = in_words(*figures["named"])
+        controls = [in_words(figures[method][0]) for method in CONTROLS]
+        means = [in_words(figures[method][0]) if method in figures else "–" for method in (*LEARNERS, OPTIMUM)]
         problem_rows.append([name, CASES[name].rule, named, *means, *controls])
 
         first_seed = min(map(int, stored[name]["named"]))
@@ -140,7 +147,7 @@ def _by_seed(result: dict[str, Any], learner: str) -> str:
     cells = []
     for seed, named_learner in result["named"].items():
         mean, _ = result["figures"][f"{learner}-seed{seed}"]
-        cells.append(f"{mean:+.2f}" + ("★" if learner == named_learner else ""))
+        cells.append(in_words(mean) + (" ★" if learner == named_learner else ""))
     return ", ".join(cells)
 
 

@@ -17,7 +17,7 @@ from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.code.provenance import machine, provenance
 from allocenv.utils.files.io import read_text, write_atomically
 from benchmarks.leaderboard.cells import fresh_seeds
-from benchmarks.learning.classical import CASES, PAGE, Case, mean_and_margin, percentages
+from benchmarks.learning.classical import CASES, PAGE, Case, in_words, mean_and_margin, percentages
 from benchmarks.pages.marks import replace_table
 
 N_LARGER_INSTANCES = 20
@@ -63,8 +63,8 @@ def trained_cells(trial: Trial, commit: str, out: Path) -> list[str]:
 
     def figures(n_instances: int, **params: int) -> str:
         values = percentages(case, runs, [], n_instances, **params)
-        template = "{:+.1f} ± {:.1f}" if len(runs) == 1 else "{:+.1f}"
-        return ", ".join(template.format(*mean_and_margin(values[name])) for name in runs)
+        by_seed = [mean_and_margin(values[name]) for name in runs]
+        return in_words(*by_seed[0]) if len(runs) == 1 else ", ".join(in_words(mean) for mean, _ in by_seed)
 
     if not trial.larger:
         return [figures(case.n_instances), "–", "–"]

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import allocenv
+from allocenv.core.reporting.differences import format_difference
 from allocenv.evaluation.analysis.summary import best_rule, summarize, values_by_run
 from allocenv.evaluation.kinds import PRETRAINED, YOURS
 from allocenv.evaluation.tables.text import markdown_grid
@@ -65,9 +66,10 @@ def trained_cells(case: Case, seed: int, folder: Path) -> list[str]:
 
     def percentages(method: str) -> str:
         costs = values_by_run(results, method).mean(axis=(1, 2))
-        return ", ".join(f"{100 * (cost - heuristic_cost) / abs(heuristic_cost):+.1f}" for cost in costs)
+        return ", ".join(format_difference(cost - heuristic_cost, heuristic_cost) for cost in costs)
 
-    return [heuristic, percentages(PRETRAINED), percentages(agent.method), agent.verdict or "–"]
+    verdict = "not significant" if agent.verdict == "undecided" else agent.verdict
+    return [heuristic, percentages(PRETRAINED), percentages(agent.method), verdict or "–"]
 
 
 def main() -> None:

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 import allocenv
+from allocenv.core.reporting.differences import format_difference
 from allocenv.evaluation.analysis.summary import summarize
 from allocenv.evaluation.tables.overview import overview_rows
 from allocenv.evaluation.tables.text import markdown_grid
@@ -46,9 +47,7 @@ def larger_table() -> tuple[list[str], list[list[str]]]:
             all_params = {**params, **{name: factor * size for name, size in sizes.items()}}
             results = allocenv.evaluate(problem, against="heuristic,pretrained", limit=limit, params=all_params)
             (row,) = overview_rows(results, problem)
-            difference, heuristic = row.agent.difference, abs(row.reference.objective.mean)
-            gain = f"{-100 * difference.mean / heuristic:+.1f} ± {100 * difference.margin / heuristic:.1f}"
-            cells.append(f"{gain} ({limit})")
+            cells.append(f"{format_difference(row.agent.difference, row.reference.objective.mean)} ({limit})")
 
         rows.append([" ".join([problem, *(f"{name}={value}" for name, value in {**params, **sizes}.items())]), *cells])
     return ["problem, and its size 1", *(f"size {factor}" for factor in FACTORS)], rows
@@ -61,11 +60,11 @@ def fleets_table() -> tuple[list[str], list[list[str]]]:
     for n_entities in FLEET_SIZES:
         results = allocenv.evaluate("task/members", against=methods, limit=N_FLEET_INSTANCES, n_entities=n_entities)
         summaries = {summary.method: summary for summary in summarize(results, "linear_cma")}
-        difference = summaries["members"].difference
+        difference = format_difference(summaries["members"].difference, summaries["linear_cma"].objective.mean)
 
         net_values = [f"{-summaries[method].objective.mean:.1f}" for method in methods]
-        rows.append([str(n_entities), *net_values, f"{-difference.mean:+.1f} ± {difference.margin:.1f}"])
-    return ["entities", *methods, "difference to linear_cma"], rows
+        rows.append([str(n_entities), *net_values, difference])
+    return ["entities", *methods, "members vs. linear_cma"], rows
 
 
 TABLES = {"larger": larger_table, "fleets": fleets_table}

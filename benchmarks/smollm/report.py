@@ -8,7 +8,8 @@ from collections.abc import Callable, Mapping
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.reporting.statistics import margin_of_error
+from allocenv.core.reporting.differences import format_difference
+from allocenv.core.reporting.statistics import difference_interval
 from allocenv.evaluation.tables.text import markdown_grid
 from benchmarks.pages.marks import page_of, replace_table
 from benchmarks.smollm.runs import (
@@ -54,9 +55,12 @@ class Comparison:
         return np.array([measure(self.outcomes[Run(method, self.rate, seed)]) for seed in self.seeds])
 
     def difference(self, method: str, reference: str, measure: Callable[[Outcome], float]) -> str:
-        """Return the paired difference in points, with its interval; nothing for the reference itself."""
-        points = 100 * (self.values(method, measure) - self.values(reference, measure))
-        return "" if method == reference else f"{points.mean():+.1f} ± {margin_of_error(points):.1f}"
+        """Return the paired difference in accuracy, with its interval; nothing for the reference itself."""
+        if method == reference:
+            return ""
+
+        accuracies = self.values(reference, measure)
+        return format_difference(difference_interval(accuracies - self.values(method, measure)), accuracies.mean())
 
     def footer(self) -> str:
         """Return the command, the seeds and the meaning of the intervals."""
@@ -71,7 +75,7 @@ class Comparison:
 def table(rate: float = MAIN_RATE) -> str:
     """Return the Markdown table of the accuracies at a learning rate, with its footer."""
     comparison = Comparison(read_runs(STORED_RUNS), rate)
-    headers = ["method", *(header for name in ACCURACIES for header in (name, f"to {REFERENCE}"))]
+    headers = ["method", *(header for name in ACCURACIES for header in (name, f"vs. {REFERENCE}"))]
 
     rows = []
     for method in comparison.methods:
@@ -96,7 +100,7 @@ def details_table() -> str:
     comparison = Comparison(read_runs(STORED_RUNS), MAIN_RATE)
     usual_value = comparison.values(USUAL_METHOD, lambda outcome: outcome.value).mean()
 
-    headers = ["method", f"final greedy to {USUAL_METHOD}", f"value / {USUAL_METHOD}", "mixed groups %", "CPU s"]
+    headers = ["method", f"final greedy vs. {USUAL_METHOD}", f"value / {USUAL_METHOD}", "mixed groups %", "CPU s"]
     rows = [
         [
             method,
