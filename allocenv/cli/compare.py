@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 
 from allocenv.cli.options import Details, Reference
+from allocenv.utils.errors import UserError
 
 DEFAULT_REPORT = Path("out/report.html")
 
@@ -27,5 +28,13 @@ def compare_command(
 ) -> None:
     """Turn runs and evaluations into tables, curves and a report."""
     from allocenv.evaluation.report.compare import compare_folders
+
+    for option, file, suffix in (
+        ("--html", html, ".html"),
+        ("--markdown", markdown, ".md"),
+        ("--latex", latex, ".tex"),
+    ):
+        if file is not None and file.suffix.lower() != suffix and file.is_file():
+            raise UserError(f"{option}: this would replace {file}. Choose a name that ends in {suffix}.")
 
     compare_folders(runs, reference, html, markdown, latex, details)

@@ -73,13 +73,13 @@ def evaluate_episodes(
 
     evaluations = [results] if isinstance(results, allocenv.Results) else list(results.problems.values())
     if folders := [out] if out else [each.folder for each in evaluations if each.folder]:
-        typer.echo(f"Charts and details: {_compare_command(folders, problems_or_runs)}")
+        typer.echo(f"Charts and details: {_compare_command(folders, problems_or_runs, limit is not None)}")
 
     if any(map(_has_invalid_results, evaluations)):
         raise typer.Exit(1)
 
 
-def _compare_command(saved: Sequence[Path], problems_or_runs: Sequence[str]) -> str:
+def _compare_command(saved: Sequence[Path], problems_or_runs: Sequence[str], is_limited: bool) -> str:
     """Return the command for a report of the results. It names the runs too, which have the learning curves."""
     from allocenv.agents.config.commands import program_words
     from allocenv.agents.files.runs import find_runs, is_run
@@ -87,8 +87,13 @@ def _compare_command(saved: Sequence[Path], problems_or_runs: Sequence[str]) -> 
 
     folders = [name for name in problems_or_runs if names_runs(name) and find_runs(Path(name))]
     parents = [Path(name).resolve() for name in folders if not is_run(Path(name))]
-    elsewhere = [path for path in saved if not any(map(path.resolve().is_relative_to, parents))]
-    return command_line(*program_words(), "compare", *elsewhere, *folders)
+
+    def needs_naming(path: Path) -> bool:
+        if not any(map(path.resolve().is_relative_to, parents)):
+            return True
+        return is_limited and len(list(path.parent.iterdir())) > 1  # `compare` would prefer a larger evaluation
+
+    return command_line(*program_words(), "compare", *filter(needs_naming, saved), *folders)
 
 
 def _has_invalid_results(results: "allocenv.Results") -> bool:

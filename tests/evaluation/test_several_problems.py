@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import shutil
 from pathlib import Path
 
 import pytest
@@ -142,6 +143,22 @@ def test_a_folder_with_earlier_results_is_refused(runs, succeeds, fails):
     baselines_only = ("evaluate", "vm", *(f"--set={name}={value}" for name, value in SMALL_PARAMS["vm"].items()))
 
     assert "--out: out holds an earlier evaluation" in fails(*baselines_only, "--out", "out")
+
+
+def test_the_suggested_report_has_the_new_evaluation_even_after_a_larger_one(runs, succeeds):
+    shutil.copytree(runs / "vm", "runs/vm")
+    succeeds("evaluate", "runs", "--against", "naive", "--limit", 3)
+    out = succeeds("evaluate", "runs", "--against", "naive", "--limit", 2)
+
+    _, *arguments = shlex.split(out.rpartition("Charts and details: ")[2])
+    assert "on 2 instances" in succeeds(*arguments, "--details")
+
+
+@pytest.mark.parametrize("option", ["--html", "--markdown", "--latex"])
+def test_a_report_replaces_no_file_of_another_kind(runs, fails, option):
+    Path("log.csv").touch()
+
+    assert f"{option}: this would replace log.csv" in fails("compare", runs, option, "log.csv")
 
 
 def test_results_that_another_command_has_saved_meanwhile_are_not_replaced(runs, succeeds):

@@ -48,9 +48,8 @@ class RowProgress:
     def show_step(self, n_episodes: int, step: int, expected_steps: int) -> None:
         """Show how far a batch of episodes in this process has got, if nothing else has been shown for a while."""
         if time.monotonic() - self._shown_at >= STEP_REPORT_SECONDS:
-            instances = "one instance" if n_episodes == 1 else f"{n_episodes} instances"
             fraction = min(step / expected_steps, 1.0)
-            self._show(f"evaluating on {instances} (episode step {step:,})", self._n_finished + n_episodes * fraction)
+            self._show(f"evaluating (episode step {step:,})", self._n_finished + n_episodes * fraction)
 
     def _show(self, text: str, n_finished: float) -> None:
         self._shown_at = time.monotonic()

@@ -18,7 +18,7 @@ from allocenv.evaluation.files.saving import PictureFile, chart_files
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.running.runner import MethodRunner
 from allocenv.problems.registry import spec_of
-from allocenv.utils.display.plotting import name_figure, to_png
+from allocenv.utils.display.plotting import name_figure, share_heights, to_png
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -89,12 +89,16 @@ def _draw_episodes(runner: MethodRunner, results: Results) -> list[PictureFile]:
     for method in dict.fromkeys(summary.method for summary in (*featured_methods(results), *summarize(results))):
         rows = typical_rows(results.rows, method, baseline)
 
-        pictures = []
-        for row, file_name in zip(rows, (PICTURE, BASELINE_PICTURE), strict=False):
+        figures = []
+        for row in rows:
             figure = next(figures_of(runner, row, [MID_EPISODE]), None)
             if figure is None:
                 break
+            figures.append(figure)
+        share_heights(figures)
 
+        pictures = []
+        for row, figure, file_name in zip(rows, figures, (PICTURE, BASELINE_PICTURE), strict=False):
             title = episode_title(row, results.kinds[row.method])
             name_figure(figure, f"{title}; {results.origin}")
             objective = format_objective(row.objective, results.objective_label)

@@ -1,6 +1,6 @@
 """Several evaluations in one table, with a line for each problem and agent. The terminal and the report share it."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from rich import box
@@ -107,7 +107,7 @@ def overview_rows(results: ResultData, label: str, reference: str | None = None)
 
 def overview_of(rows: Sequence[OverviewRow]) -> Overview:
     """Return the table of these rows. It leaves out columns that would be empty, and names that say nothing."""
-    reference = "heuristic" if all(row.reference.method in row.results.rules for row in rows) else "reference"
+    reference = "heuristic" if _are_all_against_heuristics(rows) else "reference"
     are_all_yours = all(row.agent.kind == kinds.YOURS for row in rows)
     result = "yours" if are_all_yours else "result"
 
@@ -123,7 +123,7 @@ def overview_of(rows: Sequence[OverviewRow]) -> Overview:
         "pretrained": [_objective_text(row, row.pretrained) for row in rows],
     }
 
-    has_one_row_each = len({row.results.problem for row in rows}) == len(rows)
+    has_one_row_each = len({row.results.name for row in rows}) == len(rows)
     if are_all_yours and has_one_row_each and all(row.agent_name == row.agent.method for row in rows):
         del columns["agent"]
 
@@ -201,16 +201,32 @@ def _lead_over_naive(row: OverviewRow) -> str:
 def _legend(rows: Sequence[OverviewRow]) -> list[str]:
     """Return the sentences that say what the data is, and explain the marks."""
     origins = {row.problem: row.results.origin or "data of unknown origin" for row in rows}
-    if len(set(origins.values())) == 1:
-        sentences = [f"Tested on {origins[rows[0].problem]}."]
-    else:
-        sentences = [f"Tested on {', '.join(f'{origin} ({problem})' for problem, origin in origins.items())}."]
+    sentences = [f"Tested on {_with_their_problems(origins)}."]
+
+    references = {row.problem: row.reference.method for row in rows if row.has_reference}
+    if references and not _are_all_against_heuristics(rows):
+        sentences.append(f"The reference is {_with_their_problems(references)}.")
 
     if any(row.agent.verdict for row in rows):
         sentences.append(INTERVAL_SENTENCE)
     if any(text.endswith(NOT_SIGNIFICANT) for row in rows for text in (difference_text(row), _lead_over_naive(row))):
         sentences.append(NOT_SIGNIFICANT_SENTENCE)
     return sentences
+
+
+def _are_all_against_heuristics(rows: Sequence[OverviewRow]) -> bool:
+    return all(row.reference.method in row.results.rules for row in rows)
+
+
+def _with_their_problems(text_by_problem: Mapping[str, str]) -> str:
+    """Return each distinct text once, as in `greedy (vm, task), heat (storage)`. A single one needs no problems."""
+    problems_by_text: dict[str, list[str]] = {}
+    for problem, text in text_by_problem.items():
+        problems_by_text.setdefault(text, []).append(problem)
+
+    if len(problems_by_text) == 1:
+        return next(iter(problems_by_text))
+    return ", ".join(f"{text} ({', '.join(problems)})" for text, problems in problems_by_text.items())
 
 
 def _terminal_table(overview: Overview, width: int) -> Table:

@@ -60,6 +60,14 @@ def to_pixels(figure: "Figure") -> NDArray[np.uint8]:
     return rgba[..., :3].copy()
 
 
+def share_heights(figures: Sequence["Figure"]) -> None:
+    """Give one scale to all vertical axes that have the same label and rise from zero, so that bars can be compared."""
+    panels = [axes for figure in figures for axes in figure.axes if axes.get_ylabel() and axes.get_ylim()[0] == 0]
+    for axes in panels:
+        peers = [other for other in panels if other.get_ylabel() == axes.get_ylabel()]
+        axes.set_ylim(top=max(other.get_ylim()[1] for other in peers))
+
+
 def side_by_side(images: Sequence[NDArray[np.uint8]]) -> NDArray[np.uint8]:
     """Return the images, each [height, width, 3], in one row. Lower ones are padded with white."""
     height = max(len(image) for image in images)

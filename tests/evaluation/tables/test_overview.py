@@ -9,6 +9,7 @@ from allocenv.core.instances.origin import REAL, SUPPLIED, SYNTHETIC
 from allocenv.core.reporting.rows import Row
 from allocenv.evaluation.analysis.behaviour import compare_behaviour
 from allocenv.evaluation.results import Results, ResultsByProblem
+from allocenv.evaluation.tables.overview import overview_of_all
 
 KINDS = {"mine": "yours", "greedy": "naive", "two_stage": "pretrained", "planner": "planner"}
 
@@ -59,6 +60,12 @@ def test_only_a_problem_with_the_users_data_gets_advice():
 
     assert "Tested on user-supplied data (vm), real data (task)." in text
     assert text.endswith("significant.\nvm: Use mine: it is 50.0% better than the heuristic rule.")
+
+
+def test_a_reference_that_only_some_problems_have_is_named_beside_the_others():
+    overview = overview_of_all([VM, TASK, replace(TASK, problem="budget")], reference="planner")
+
+    assert "The reference is planner (vm), rule (task, budget)." in overview.legend
 
 
 def test_markdown_and_pandas_have_the_same_rows():
