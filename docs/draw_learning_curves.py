@@ -1,6 +1,6 @@
 """Draw the README's figure from real runs.
 
-allocenv train vm storage task budget --seed 1303
+allocenv train vm storage task budget --seed 22094
 python docs/draw_learning_curves.py runs
 """
 
