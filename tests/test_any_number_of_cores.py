@@ -124,9 +124,9 @@ def test_a_script_uses_one_process_unless_asked_and_its_classes_work_in_several(
 
     output = subprocess.check_output([ROOT / ".ci/cores", "4", sys.executable, "script.py"], text=True, timeout=HUNG)
 
-    alone, has_workers_unasked, together, has_workers = output.splitlines()
+    validation, alone, has_workers_unasked, same_validation, together, has_workers = output.splitlines()
     assert (has_workers_unasked, has_workers) == ("False", "True")
-    assert alone == together
+    assert (validation, alone) == (same_validation, together)
     assert "fastest" in together
 
 

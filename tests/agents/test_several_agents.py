@@ -84,7 +84,7 @@ def test_the_command_names_the_better_run_and_processes_change_nothing(cli, monk
     chosen = Path(re.search(r"Saved in (\S+)\. Next", out)[1])
     assert chosen.name == "cma_es-seed0"  # PPO has had a single update
     assert f"is two/{chosen.relative_to('one').as_posix()}, judged on " in err
-    assert re.search(r"cma_es-seed0 +yours .* [+-][\d.]+ ± [\d.]+ +\w+", err)
+    assert re.search(r"cma_es-seed0 +yours .* [\d.]+% ± [\d.]+ better", err)
     assert err.count("context['count'] is 7") == 1
     assert len(n_baselines) == 1  # the runs in one process share them
     for run in Path("one").glob("*/*/*-seed0"):

@@ -51,7 +51,7 @@ def test_the_instance_is_neither_the_best_case_nor_one_of_many_ties():
     rows = [row_of("agent", label, own) for label, (own, _) in costs.items()]
     rows += [row_of("naive", label, other) for label, (_, other) in costs.items()]
 
-    assert typical_rows(rows, "agent", "naive") == [row_of("agent", "c", 7), row_of("naive", "c", 9)]
+    assert typical_rows(rows, "agent", "naive") == [row for row in rows if row.instance == "c"]
 
 
 def test_a_baseline_without_a_valid_episode_is_left_out():

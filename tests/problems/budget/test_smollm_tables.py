@@ -12,7 +12,7 @@ def test_the_page_shows_the_stored_runs():
 
 def test_differences_are_paired_over_the_seeds_that_all_methods_have():
     outcomes = {
-        Run(method, LOW_RATE, seed): Outcome([seed / 10 + index / 100], [0.0], 0.0, 0.0, 0.0)
+        Run(method, LOW_RATE, seed): Outcome([seed / 10 + index * (10 + seed) / 1000], [0.0], 0.0, 0.0, 0.0)
         for seed in range(4)
         for index, method in enumerate(METHODS_BY_RATE[LOW_RATE])
     }
@@ -20,4 +20,4 @@ def test_differences_are_paired_over_the_seeds_that_all_methods_have():
     comparison = report.Comparison(outcomes, LOW_RATE)
 
     assert comparison.seeds == [0, 1, 2]
-    assert comparison.difference("equal_8", "equal_3", report.ACCURACIES["final greedy"]) == "-1.0 ± 0.0"
+    assert comparison.difference("equal_8", "equal_3", report.ACCURACIES["final greedy"]) == "9.9% ± 2.2 worse"
