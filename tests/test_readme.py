@@ -164,9 +164,14 @@ def test_the_readme_says_tie_only_where_the_data_shows_one(interval, text):
     assert readme_table.difference_or_tie(Interval(*interval), heuristic_cost=100.0) == text
 
 
-@pytest.mark.data
 @pytest.mark.long
-@pytest.mark.parametrize("rebuilds", papers.EVALUATIONS, ids=lambda rebuilds: rebuilds.problem)
+@pytest.mark.parametrize(
+    "rebuilds",
+    [
+        pytest.param(each, id=each.problem, marks=[pytest.mark.data] if "instances" in each.options else [])
+        for each in papers.EVALUATIONS
+    ],
+)
 def test_the_papers_methods_have_their_stored_results(rebuilds):
     stored = json.loads(papers.FIGURES_FILE.read_text("utf-8"))[rebuilds.problem]
 

@@ -98,7 +98,8 @@ SHOWN = 10  # failures
 #: The messages about faults that have no single offending value
 _PLAIN_SENTENCE = re.compile(
     "^Invalid parameters for vm: Expected |"
-    ": (there is no such file|there is no key|this is not valid TOML|the config names no|problem:|agent:)"
+    ": (there is no (such file|key|algorithm)|vm has no parameter|"
+    "this is not valid TOML|the config names no|problem:|agent:)"
 )
 
 
