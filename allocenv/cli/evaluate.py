@@ -45,13 +45,12 @@ def evaluate_episodes(
     instances or on rewards that depend on test data.
     """
     problems_or_runs = [context.info_name or "", *(others or [])]
-    options.validate_single_path("--instances", [instances] if instances else [], problems_or_runs)
 
     results = allocenv.evaluate(
         problems_or_runs,
         _parse_agents(agent) if agent else None,
         against=against,
-        instances=instances,
+        instances=options.single_path("--instances", instances, problems_or_runs),
         seconds=seconds,
         out=out,
         limit=limit,

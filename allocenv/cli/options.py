@@ -54,7 +54,7 @@ AGENTS_HELP = (
 
 Agents = Annotated[list[str] | None, typer.Option("--agent", help=AGENTS_HELP)]
 Instances = Annotated[
-    str | None,
+    list[str] | None,  # so that a second one is refused, and not ignored
     typer.Option(
         help="An instance set from `allocenv list PROBLEM` (default: test), or your own: a file, a folder, or "
         "module:name."
@@ -99,11 +99,18 @@ def parse_settings(
     return parse_assignments(assignments or []) | {key: value for key, value in reading_params.items() if value}
 
 
-def validate_single_path(option: str, paths: Sequence[str], arguments: Sequence[str]) -> None:
-    """Raise UserError if an option has several paths. Of `*.csv`, a shell passes all but the first as arguments."""
+def single_path(option: str, paths: Sequence[str] | None, arguments: Sequence[str] = ()) -> str | None:
+    """Return an option's value, if it was given. Raises UserError if it has several.
+
+    Of `*.csv`, a shell gives only the first file to the option, and the others to the command's `arguments`.
+    """
+    if not paths:
+        return None
+
     data_suffixes = {Path(path).suffix for path in paths if os.path.isfile(path)} - {".toml"}
     paths = [*paths, *(name for name in arguments if os.path.isfile(name) and Path(name).suffix in data_suffixes)]
 
     if len(paths) > 1:
         advice = "Put your files into one folder, and name that"
         raise UserError(f"{option} takes one path, but got {paths[0]} and {paths[1]}. {advice}.")
+    return paths[0]

@@ -6,16 +6,7 @@ from typing import Annotated
 import typer
 
 import allocenv
-from allocenv.cli.options import (
-    Address,
-    Columns,
-    Engine,
-    Format,
-    Overrides,
-    Processes,
-    parse_settings,
-    validate_single_path,
-)
+from allocenv.cli.options import Address, Columns, Engine, Format, Overrides, Processes, parse_settings, single_path
 from allocenv.utils.display.console import report_console
 from allocenv.utils.display.shell import command_line
 
@@ -85,8 +76,6 @@ def train_command(
     Several runs, a PPO with --widen, and cma_es use the cores of this machine, or with `--engine ray` those of a
     cluster. The weights do not depend on where they run, and a run may resume elsewhere.
     """
-    validate_single_path("--input", input or [], configs)
-
     settings = parse_settings(overrides, columns, file_format)
     if steps is not None:
         settings["train.total_steps"] = steps
@@ -94,7 +83,7 @@ def train_command(
     try:
         result = allocenv.train(
             configs,
-            input=input[0] if input else None,
+            input=single_path("--input", input, configs),
             seed=seed,
             seeds=seeds,
             init=init,
