@@ -123,7 +123,7 @@ def overview_of(rows: Sequence[OverviewRow]) -> Overview:
         "pretrained": [_objective_text(row, row.pretrained) for row in rows],
     }
 
-    has_one_row_each = len({row.results.name for row in rows}) == len(rows)
+    has_one_row_each = len({row.results.problem for row in rows}) == len(rows)
     if are_all_yours and has_one_row_each and all(row.agent_name == row.agent.method for row in rows):
         del columns["agent"]
 

@@ -68,6 +68,10 @@ def test_a_reference_that_only_some_problems_have_is_named_beside_the_others():
     assert "The reference is planner (vm), rule (task, budget)." in overview.legend
 
 
+def test_two_settings_of_one_problem_name_their_agents():
+    assert "agent" in overview_of_all([VM, replace(VM, name_ending="-source=february")]).headers
+
+
 def test_markdown_and_pandas_have_the_same_rows():
     task = together(VM, TASK).to_pandas().loc["task", "mine"]
 
