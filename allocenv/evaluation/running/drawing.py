@@ -18,7 +18,7 @@ from allocenv.evaluation.files.saving import PictureFile, chart_files
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.running.runner import MethodRunner
 from allocenv.problems.registry import spec_of
-from allocenv.utils.display.plotting import name_figure, share_heights, to_png
+from allocenv.utils.display.plotting import name_figure, share_scales, to_png
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -36,7 +36,7 @@ def draw_pictures(runner: MethodRunner, results: Results) -> list[PictureFile]:
 
 
 def typical_rows(rows: Sequence[Row], method: str, baseline: str) -> list[Row]:
-    """Return the method's row whose difference to the baseline is nearest to the mean, and the baseline's beside it.
+    """Return the method's row whose difference in per cent is nearest to that of the means, and the baseline's.
 
     So a picture agrees with the table, even if nothing happens on most instances. Invalid rows are left out.
     """
@@ -48,7 +48,15 @@ def typical_rows(rows: Sequence[Row], method: str, baseline: str) -> list[Row]:
         return own_rows[:1]
 
     differences = np.array([own.objective - other.objective for own, other in pairs])
-    return pairs[np.abs(differences - differences.mean()).argmin()]
+    baseline_costs = np.array([other.objective for _, other in pairs])
+    if baseline_costs.mean() == 0:  # there are no percentages
+        return pairs[np.abs(differences - differences.mean()).argmin()]
+
+    fractions = np.divide(
+        differences, np.abs(baseline_costs), out=np.full(len(pairs), np.inf), where=baseline_costs != 0
+    )
+    mean_fraction = differences.mean() / abs(baseline_costs.mean())
+    return pairs[np.abs(fractions - mean_fraction).argmin()]
 
 
 def figures_of(runner: MethodRunner, row: Row, fractions: Sequence[float]) -> Iterator["Figure"]:
@@ -95,7 +103,7 @@ def _draw_episodes(runner: MethodRunner, results: Results) -> list[PictureFile]:
             if figure is None:
                 break
             figures.append(figure)
-        share_heights(figures)
+        share_scales(figures)
 
         pictures = []
         for row, figure, file_name in zip(rows, figures, (PICTURE, BASELINE_PICTURE), strict=False):

@@ -19,7 +19,7 @@ from allocenv.evaluation.running.collecting import RowProgress, ShowProgress
 from allocenv.evaluation.running.drawing import episode_title, figures_of, typical_rows
 from allocenv.evaluation.running.job import EvaluationJob
 from allocenv.evaluation.running.runner import MethodRunner, run_methods
-from allocenv.utils.display.plotting import name_figure, share_heights, side_by_side, to_gif, to_pixels
+from allocenv.utils.display.plotting import name_figure, share_scales, side_by_side, to_gif, to_pixels
 from allocenv.utils.errors import UserError
 from allocenv.utils.files.io import write_atomically
 
@@ -115,7 +115,7 @@ def _draw_frames(
     frames: list[NDArray[np.uint8]] = []
     for figures in zip(*(figures_of(runner, row, fractions) for row in rows), strict=True):
         show_progress("drawing", len(frames) / len(fractions))
-        share_heights(figures)
+        share_scales(figures)
         for figure, title in zip(figures, titles, strict=True):
             name_figure(figure, title)
         frames.append(side_by_side([to_pixels(figure) for figure in figures]))

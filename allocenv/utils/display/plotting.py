@@ -60,12 +60,14 @@ def to_pixels(figure: "Figure") -> NDArray[np.uint8]:
     return rgba[..., :3].copy()
 
 
-def share_heights(figures: Sequence["Figure"]) -> None:
-    """Give one scale to all vertical axes that have the same label and rise from zero, so that bars can be compared."""
-    panels = [axes for figure in figures for axes in figure.axes if axes.get_ylabel() and axes.get_ylim()[0] == 0]
-    for axes in panels:
-        peers = [other for other in panels if other.get_ylabel() == axes.get_ylabel()]
-        axes.set_ylim(top=max(other.get_ylim()[1] for other in peers))
+def share_scales(figures: Sequence["Figure"]) -> None:
+    """Give one scale to all axes that have the same label and start at zero, so that bars can be compared."""
+    scales = [axis for figure in figures for axes in figure.axes for axis in (axes.xaxis, axes.yaxis)]
+    scales = [axis for axis in scales if axis.get_label_text() and axis.get_view_interval()[0] == 0]
+
+    for axis in scales:
+        peers = [other for other in scales if other.get_label_text() == axis.get_label_text()]
+        axis.set_view_interval(0, max(other.get_view_interval()[1] for other in peers))
 
 
 def side_by_side(images: Sequence[NDArray[np.uint8]]) -> NDArray[np.uint8]:

@@ -46,6 +46,15 @@ def row_of(method, instance, objective, legal=True):
     return Row(method, instance, 0.0, objective, -np.inf, 1, legal, 0.0, 0.0)
 
 
+@pytest.mark.parametrize("sign", [1, -1])
+def test_an_easy_instance_with_the_mean_gain_but_a_huge_percentage_is_not_typical(sign):
+    costs = {"easy": (1, 6), "usual": (93, 100), "hard": (97, 100)}
+    rows = [row_of("agent", label, sign * own) for label, (own, _) in costs.items()]
+    rows += [row_of("naive", label, sign * other) for label, (_, other) in costs.items()]
+
+    assert typical_rows(rows, "agent", "naive")[0].instance == "usual"
+
+
 def test_the_instance_is_neither_the_best_case_nor_one_of_many_ties():
     costs = {"a": (1, 9), "b": (4, 4), "c": (7, 9), "d": (0, 0), "e": (8, 8)}
     rows = [row_of("agent", label, own) for label, (own, _) in costs.items()]
