@@ -304,7 +304,6 @@ def test_invalid_lines_are_skipped_only_on_request_and_are_counted(cli, fails, t
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (("--instances", "nowhere"), "nowhere: there is no such file in"),
         (("--against", "lruu"), "did you mean `lru`?"),
         (("--against", "no_prefetch"), "no_prefetch works only if you set the problem's loop="),
         (("--set", "devices=H,missing.json"), "missing.json: there is no such file"),
@@ -316,6 +315,10 @@ def test_invalid_lines_are_skipped_only_on_request_and_are_counted(cli, fails, t
 )
 def test_an_evaluation_that_cannot_be_made_is_one_line_and_no_file(fails, trace, arguments, message):
     assert message in fails("evaluate", "storage", "--instances", trace, *QUICK, *arguments)
+
+
+def test_a_missing_trace_is_reported_with_the_folder_that_was_searched(fails):
+    assert "nowhere: there is no such file in" in fails("evaluate", "storage", "--instances", "nowhere", *QUICK)
 
 
 @pytest.mark.parametrize(
