@@ -3,7 +3,7 @@
 Written from the docstrings of `serve_cached` and `tools/storage/plan/cache_admission.py`, not from the kernels.
 """
 
-from tests.reference.storage_reference import PAGE_BYTES, READ, WRITE, SlowDevice, split_into_runs
+from tests.reference.storage_reference import CHARGE_MOVES, READ, WRITE, SlowDevice, split_into_runs
 
 FULL_MARGIN_PAGES = 512  # a cache counts as full if no more than this would be free after the request
 
@@ -82,21 +82,18 @@ class SlowCache:
         self.held |= dict.fromkeys(missing, False)
         self.promoted += len(missing)
 
-        if self.accounting == "charged":
+        if self.accounting in CHARGE_MOVES:
             return now + (max(move_time, self.slow.free_at - now) if has_written_back else move_time)
         return max(now, self.slow.free_at - self.max_backlog_us()) if has_written_back else now
 
     def max_backlog_us(self):
         """Return the time to write back a full cache. It has no room for a longer backlog."""
-        device = self.slow.device
-        used_fraction = min(self.span * PAGE_BYTES / (device.gigabytes * 1e9), 1)
-        seek_us = device.track_us + (device.seek_us - device.track_us) * used_fraction**0.5
-        return self.capacity * (device.write_us + seek_us + device.rotation_us)
+        return self.capacity * self.slow.random_write_time(self.span)
 
     def fill(self, run, now):
         """Copy pages that have been read into the cache. This keeps the device busy only if moves are charged."""
         self.fast.written += len(run)
-        return self.move_io(self.fast, WRITE, run, now, keeps_busy=self.accounting == "charged")
+        return self.move_io(self.fast, WRITE, run, now, keeps_busy=self.accounting in CHARGE_MOVES)
 
     def evict(self, n_pages, now):
         """Drop the least recently used pages, and return the time to write back the dirty ones."""
@@ -104,6 +101,8 @@ class SlowCache:
         dirty = [page for page in victims if self.held.pop(page)]
         self.slow.written += len(dirty)
         self.demoted += len(dirty)
+        if self.accounting == "free_evictions":
+            return 0.0
 
         move_time = 0.0
         while dirty:

@@ -107,7 +107,8 @@ class SlowGains:
         self.n_requests = len(rule.storage.requests)
 
         accounting = rule.storage.accounting
-        self.moves_count = accounting == "charged" or (accounting == "background" and not rule.storage.open_loop)
+        self.evictions_count = accounting == "charged" or (accounting == "background" and not rule.storage.open_loop)
+        self.promotions_count = self.evictions_count or accounting == "free_evictions"
         for name in ("stream", "worth"):
             setattr(self, name, cache(getattr(self, name)))
 
@@ -193,12 +194,12 @@ class SlowGains:
         return self.stream(before) if before is not None and request - before <= 64 else request
 
     def promotion_us(self, device, n_pages):
-        return self.moves_count * self.rule.io_us(device, WRITE, n_pages) + n_pages * self.rule.wear_us[device]
+        return self.promotions_count * self.rule.io_us(device, WRITE, n_pages) + n_pages * self.rule.wear_us[device]
 
     def page_eviction_us(self, device, n_pages):
         io_us = self.rule.io_us
         time_us = io_us(device, READ, n_pages) + io_us(self.rule.slowest, WRITE, n_pages)
-        return self.moves_count * time_us / n_pages
+        return self.evictions_count * time_us / n_pages
 
     def _replay_rule(self):
         """Return each device's victims as (page, last use, last move), and the time that requests took to evict."""
@@ -233,5 +234,5 @@ class SlowGains:
 
     def _mean_cost_us(self, device, victims, eviction_us):
         worths = [self.worth(*victim, device) for victim in victims]
-        total_us = self.moves_count * eviction_us + sum(time_us for time_us, _ in worths)
+        total_us = self.evictions_count * eviction_us + sum(time_us for time_us, _ in worths)
         return max(total_us / (32 + sum(1 - room for _, room in worths)), 0.0)

@@ -11,6 +11,8 @@ READ = 0
 WRITE = 1
 STAY = -1
 
+CHARGE_MOVES = ("charged", "free_evictions")
+
 PAGE_BYTES = 4096
 MEAN_ROOT_DISTANCE = 8 / 15  # the mean of sqrt|x - y| for two random points of the unit interval
 
@@ -41,6 +43,13 @@ class SlowDevice:
         if operation == READ:
             return device.read_us + (n_pages - 1) * device.read_page_us
         return device.write_us + (n_pages - 1) * device.write_page_us
+
+    def random_write_time(self, span):
+        """Return the mean time to write one page anywhere in a range of `span` pages."""
+        device = self.device
+        used_fraction = min(span * PAGE_BYTES / (device.gigabytes * 1e9), 1)
+        seek_us = device.track_us + (device.seek_us - device.track_us) * used_fraction**0.5
+        return device.write_us + seek_us + device.rotation_us
 
     def perform_io(self, operation, address, n_pages, span):
         """Return the time of an I/O. A disk's head ends up behind its last page."""
@@ -86,6 +95,7 @@ class SlowStorage:
         self.demoted = 0
         self.migrated = 0
         self.evictions = 0  # of the last request or migration
+        self.victims_queued_until = 0.0  # the last request cannot end earlier
 
     def device_of(self, page):
         """Return the index of the device that holds the page."""
@@ -97,6 +107,7 @@ class SlowStorage:
         pages = range(first_page, first_page + n_pages)
         self.clock = time_ns / 1000 if self.open_loop else self.finish_time
         self.evictions = 0
+        self.victims_queued_until = 0.0
 
         while target != STAY and n_pages > self.devices[target].capacity:
             target += 1
@@ -112,8 +123,9 @@ class SlowStorage:
 
         if target != STAY:
             move_time = self.bring_to(target, pages, is_write, lined_up, finish_time)
-            if self.accounting == "charged":
+            if self.accounting in CHARGE_MOVES:
                 finish_time += move_time
+            finish_time = max(finish_time, self.victims_queued_until)
 
         self.finish_time = finish_time
         self.next_request += 1
@@ -130,7 +142,7 @@ class SlowStorage:
         self.devices[target].written += 1
         self.migrated += 1 + self.evictions
 
-        if self.accounting == "charged" and not self.open_loop:
+        if self.accounting in CHARGE_MOVES and not self.open_loop:
             self.finish_time += move_time
         return move_time
 
@@ -229,4 +241,18 @@ class SlowStorage:
             self.devices[destination].written += 1
             self.evictions += 1
 
-        return sum(self.move_run(source, destination, run, now) for destination, run in moves)
+        if self.accounting == "free_evictions":
+            return 0.0
+
+        move_time = sum(self.move_run(source, destination, run, now) for destination, run in moves)
+        for destination, _ in moves:
+            self.wait_for_victims(self.devices[source], self.devices[destination])
+        return move_time
+
+    def wait_for_victims(self, source, destination):
+        """Make the request wait until its victims are written, or in the background until their queue is bounded."""
+        if self.accounting == "charged":
+            self.victims_queued_until = max(self.victims_queued_until, destination.free_at)
+        if self.accounting == "background":
+            backlog_us = source.capacity * destination.random_write_time(self.span)
+            self.victims_queued_until = max(self.victims_queued_until, destination.free_at - backlog_us)

@@ -11,11 +11,13 @@ from allocenv.core import resource_state
 from allocenv.jit import kernel
 from allocenv.problems.storage.simulator.devices import DEVICES, Device
 from allocenv.problems.storage.simulator.serving import STAY, migrate, serve
-from allocenv.problems.storage.simulator.simulation import Simulation
+from allocenv.problems.storage.simulator.simulation import Simulation, measure_second_half
 from allocenv.problems.storage.simulator.state import current_time, empty_state, reset_state
-from allocenv.problems.storage.simulator.system import System
+from allocenv.problems.storage.simulator.system import ACCOUNTING, System
 from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from allocenv.problems.storage.solvers.heuristics import FixedTarget
+from tests.reference.storage_reference import CHARGE_MOVES
+from tests.support.storage_systems import FAST_DEVICE, SLOW_DEVICE, simulate, two_devices
 from tests.support.storage_traces import slow_twin, trace_of
 
 # The small devices hold about 1,000 pages, so that the distance of a seek matters.
@@ -42,7 +44,7 @@ def migrate_now(requests, system, state, page, target):
 def systems(draw):
     devices = tuple(draw(st.lists(st.sampled_from(DEVICE_CHOICES), min_size=2, max_size=4)))
     shares = tuple(draw(st.sampled_from((0.05, 0.1, 0.3, 0.6))) for _ in devices[1:])
-    accounting = draw(st.sampled_from(("charged", "background", "free")))
+    accounting = draw(st.sampled_from(ACCOUNTING))
     return System(devices, shares, accounting=accounting, loop=draw(st.sampled_from(("open", "closed"))))
 
 
@@ -94,7 +96,7 @@ def noisy_reads(sigma, seed):
 @given(system=systems(), trace=traces(), seed=st.integers(0, 2**32))
 def test_random_requests_and_migrations_match_the_reference(system, trace, seed):
     n_devices = len(system.devices)
-    are_migrations_charged = system.accounting == "charged" and system.loop == "closed"
+    are_migrations_charged = system.accounting in CHARGE_MOVES and system.loop == "closed"
 
     compiled_system = system.compile(trace)
     state = empty_state(1, trace.n_pages, n_devices)
@@ -125,6 +127,28 @@ def test_random_requests_and_migrations_match_the_reference(system, trace, seed)
     assert state.latency[0] == pytest.approx(total_latency)
     assert state.accesses[0].tolist() == [twin.accesses.get(page, 0) for page in range(trace.n_pages)]
     assert state.last_access[0].tolist() == [twin.last_access.get(page, -1) for page in range(trace.n_pages)]
+
+
+@pytest.mark.parametrize("accounting", ["charged", "background"])
+@pytest.mark.parametrize("devices", ["H,L", "H,M,L"])
+def test_a_flood_of_writes_cannot_hide_in_a_queue_of_evictions(devices, accounting):
+    """Random writes come several times as fast as the disk takes them, and far more than the SSDs hold."""
+    pages = 100 * np.random.default_rng(0).permutation(3000)
+    trace = trace_of(pages, is_write=True, time_us=1500 * np.arange(len(pages)))
+    system = System.from_names(devices, loop="open", accounting=accounting)
+
+    on_fastest_us, in_place_us = (measure_second_half(trace, system, FixedTarget(target)).mean for target in (0, STAY))
+
+    assert on_fastest_us > 0.2 * in_place_us
+
+
+def test_with_free_evictions_a_read_waits_for_its_promotion_but_not_for_the_victim():
+    trace = trace_of([0, 1])
+
+    simulation = simulate(trace, two_devices(0.5, "free_evictions"), FixedTarget(0))
+
+    assert simulation.latency.tolist() == [SLOW_DEVICE.read_us + FAST_DEVICE.write_us] * 2
+    assert simulation.state.last_eviction_us[0] == FAST_DEVICE.read_us + SLOW_DEVICE.write_us  # for Sibyl's reward
 
 
 def test_noise_keeps_the_mean_latency_and_has_a_lognormal_tail():

@@ -42,7 +42,7 @@ from allocenv.problems.storage.simulator.heat_settings import HeatSettings
 from allocenv.problems.storage.simulator.history import SEQUENTIAL_WINDOW, History
 from allocenv.problems.storage.simulator.serving import STAY
 from allocenv.problems.storage.simulator.state import NEVER, State, empty_state, reset_state
-from allocenv.problems.storage.simulator.system import BACKGROUND, CHARGED, CompiledSystem
+from allocenv.problems.storage.simulator.system import BACKGROUND, CHARGED, FREE_EVICTIONS, CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.problems.storage.simulator.victims import MAX_RUN_PAGES
 
@@ -178,8 +178,8 @@ def _spared_seeks_us(requests: Requests, system: CompiledSystem) -> Array:
 
 
 @kernel
-def _moves_delay_requests(system: CompiledSystem) -> bool:
-    """Return whether moves take the requests' time. In the background they do if the devices are never idle."""
+def _evictions_delay_requests(system: CompiledSystem) -> bool:
+    """Return whether evictions take the requests' time. In the background they do if the devices are never idle."""
     return system.accounting == CHARGED or (system.accounting == BACKGROUND and not system.open_loop)
 
 
@@ -187,14 +187,15 @@ def _moves_delay_requests(system: CompiledSystem) -> bool:
 def _promotion_us(system: CompiledSystem, device: int, n_pages: int) -> float:
     """Return the cost of writing pages that have just been read to the device."""
     time_us = access_us(system, device, WRITE, n_pages, False)
-    return _moves_delay_requests(system) * time_us + wear_us(system, device, n_pages)
+    delays_requests = _evictions_delay_requests(system) or system.accounting == FREE_EVICTIONS
+    return delays_requests * time_us + wear_us(system, device, n_pages)
 
 
 @kernel
 def _page_eviction_us(system: CompiledSystem, device: int, run_pages: float) -> float:
     """Return the cost per page of moving a run from the device to the slowest, where cold pages go directly."""
     time_us = eviction_us(system, device, system.capacity.size - 1, run_pages)
-    return _moves_delay_requests(system) * time_us / run_pages
+    return _evictions_delay_requests(system) * time_us / run_pages
 
 
 def _run_pages(requests: Requests) -> Array:
@@ -296,7 +297,7 @@ def _room_price_us(
     saving_us, own_eviction_us, room = _discounted(victims, history.clock[evictions.evicted_at[is_victim]], lifetime)
 
     # Their value includes room at the very price that is sought: price * n = time + savings + price * room.
-    total_us = _moves_delay_requests(system) * evictions.time_us[device] + (saving_us - own_eviction_us).sum()
+    total_us = _evictions_delay_requests(system) * evictions.time_us[device] + (saving_us - own_eviction_us).sum()
     return max(float(total_us / (PRIOR_VICTIMS + len(room) - room.sum())), 0.0)
 
 

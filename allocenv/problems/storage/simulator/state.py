@@ -53,6 +53,7 @@ class State(NamedTuple):
     last_latency: Annotated[Array, "B"]
     last_evictions: Annotated[LongArray, "B"]  # the number of pages it evicted
     last_eviction_us: Annotated[Array, "B"]  # the service time of these evictions
+    room_at: Annotated[Array, "B"]  # the time before which it cannot finish, because these evictions are queued
 
     # Totals of page moves
     n_promoted: Annotated[LongArray, "B"]  # pages moved to a faster device
@@ -118,6 +119,7 @@ def reset_totals(state: State, row: int) -> None:
     state.last_latency[row] = 0
     state.last_evictions[row] = 0
     state.last_eviction_us[row] = 0
+    state.room_at[row] = 0
 
     state.n_promoted[row] = 0
     state.n_demoted[row] = 0

@@ -25,6 +25,7 @@ SIMULATIONS = (
     {"accounting": "charged"},
     {"accounting": "background"},
     {"accounting": "free", "wear_price": 2.0},
+    {"accounting": "free_evictions"},
     {"accounting": "background", "loop": "open", "wear_price": 2.0},
 )
 FAST = np.array([[0, 0]])

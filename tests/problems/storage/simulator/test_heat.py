@@ -10,6 +10,7 @@ from allocenv.problems.storage.instances.workloads import Workload
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.solvers.registry import replay_policy
 from allocenv.utils.errors import UserError
+from tests.support.storage_traces import trace_of
 
 N_REQUESTS = 8_000
 
@@ -32,6 +33,15 @@ def test_a_middle_device_does_not_slow_down_small_writes(slowest, seed):
     window = small_writes(seed)
 
     assert cost_of_heat(window, f"H,M,{slowest}", (0.05, 0.1)) < cost_of_heat(window, f"H,{slowest}", 0.05)
+
+
+def test_it_reads_a_slow_scan_ahead_in_idle_time_even_if_moves_are_charged():
+    window = replay_of(trace_of(4 * np.arange(2000), n_pages=4, time_us=5000 * np.arange(2000)))
+    problem = Storage.on(window, loop="open", accounting="charged")
+
+    heat, slow_only = (rollout(problem, [window], replay_policy(name, problem))[0] for name in ("heat", "slow_only"))
+
+    assert heat.cost < 0.5 * slow_only.cost
 
 
 @pytest.mark.parametrize(

@@ -43,7 +43,7 @@ def summary_after_learning(fast_share, seed):
     return simulation.summary()
 
 
-@pytest.mark.parametrize("accounting", ["charged", "free"])
+@pytest.mark.parametrize("accounting", ["charged", "free", "free_evictions"])
 def test_the_stored_transitions_match_the_reference(accounting):
     trace = uniform_trace(n_requests=400, n_addresses=40)  # ends before the first training period does
     system = System.from_names("H&M&L_SSD", shares=(0.1, 0.3), accounting=accounting)

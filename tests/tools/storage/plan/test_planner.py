@@ -63,7 +63,7 @@ compiled_system = st.builds(
     traces(),
     compiled_system,
     st.sampled_from(("H&M", "H&L", "M&L_SSD")),
-    st.sampled_from(("charged", "background", "free")),
+    st.sampled_from(("charged", "background", "free", "free_evictions")),
     st.sampled_from(("open", "closed")),
     st.booleans(),
 )
