@@ -1,4 +1,4 @@
-"""Agents that learn online inside a problem's simulator, such as Sibyl and Harmonia.
+"""Agents that learn online inside a problem's simulator, such as Sibyl, Harmonia and `page_value`.
 
 Their networks are tiny and act millions of times, so the problem compiles them with its simulator: see `OnlineLearner`.
 Training lets one set of weights go through many episodes. An evaluation starts from them, and goes on learning.
@@ -15,7 +15,7 @@ from stable_baselines3.common.logger import Logger
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.base import Trainable
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.config.bounds import Size, UnitInterval
+from allocenv.agents.config.bounds import Coefficient, Size, Threshold, UnitInterval
 from allocenv.agents.files.weights import Weights
 from allocenv.core import Problem
 from allocenv.core.solving.rollout import Policy
@@ -40,6 +40,30 @@ class OnlineParams:
     epsilon: UnitInterval | None = None
     batch_size: Size | None = None
     gradient_steps: Size | None = None
+
+
+@dataclass(frozen=True)
+class PageValueParams:
+    """The settings of `page_value`. None stands for the value that suits what moves cost on the system.
+
+    Args:
+        learning_rate: Adam's step size.
+        batch_size: the number of examples in each network's gradient step.
+        horizon: the time in which the discount of a later use falls to 1 / e. Its unit is the time in which requests
+            access as many pages as the fastest device holds.
+        write_weight: what a later write of a page counts, and all uses after it, if a later read counts 1.
+        read_margin: the expected uses that a read needs, beyond the price of its room, to move up.
+        victim_weight: the weight of what recently evicted pages were worth, in the price of room.
+        eviction_weight: the weight of the time to evict, in that price and in the choice of victims.
+    """
+
+    learning_rate: Annotated[float, Meta(gt=0, le=1)] | None = None
+    batch_size: Size | None = None
+    horizon: Threshold | None = None
+    write_weight: UnitInterval | None = None
+    read_margin: Coefficient | None = None
+    victim_weight: Coefficient | None = None
+    eviction_weight: Coefficient | None = None
 
 
 class OnlineAgent(Trainable):
@@ -115,3 +139,9 @@ class OnlineAgent(Trainable):
     def load_weights(self, weights: Weights) -> None:
         for name, array in self.learner.weights.items():
             array[:] = weights[name].numpy()
+
+
+class PageValueAgent(OnlineAgent):
+    """`page_value`, which forecasts the uses of pages, and so has other hyperparameters than a Q-learner."""
+
+    Params = PageValueParams

@@ -38,7 +38,9 @@ OBSERVATION_KEYS = {"slots", "bins", "context", "slot_mask", "slot_bin", "stage"
 #: The configs whose agents need another kind of action, observation or simulation. Each has its own charts.
 OTHER_SETTINGS = {
     "storage/harmonia": {"loop": "open", "accounting": "background"},
+    "storage/page_value": {"loop": "open", "accounting": "background"},
     "storage/saving": {"reward": "saving"},
+    "storage/sibyl": {"accounting": "free_evictions"},
     "task/preassign": {"action": "entity"},
     "task/preassign_almighty": {"preset": "almighty", "action": "entity"},
     "vm/plain": {"observation": "plain"},

@@ -37,17 +37,18 @@ def train(config, trace_file, out, **overrides):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["sibyl", "harmonia"])
-def test_a_papers_agent_trains_with_curves_and_keeps_what_it_has_learned(name, trace_file, tmp_path):
+@pytest.mark.parametrize(
+    ("name", "network"), [("sibyl", "placement"), ("harmonia", "placement"), ("page_value", "page_uses")]
+)
+def test_an_online_agent_trains_with_curves_and_keeps_what_it_has_learned(name, network, trace_file, tmp_path):
     settings = {"train.total_steps": 2 * N_REQUESTS, "train.eval_every": N_REQUESTS, "agent_params.learning_rate": 0.05}
     run = train(f"storage/{name}", trace_file, tmp_path, **settings)
 
     events = EventAccumulator(str(next(Path(run).rglob("events.*")).parent)).Reload()
-    assert any(tag.endswith("placement_loss") for tag in events.Tags()["scalars"])
+    assert any(tag.endswith(f"{network}_loss") for tag in events.Tags()["scalars"])
 
     trained = allocenv.load(run / "checkpoints" / "last")
-    untrained = trained.build().learner.make_agent(find_trace("phased"), trained.build().problem.system, 0, {})
-    assert not np.allclose(trained.weights["placement"], untrained.q_networks["placement"].network.training_weights)
+    assert not np.allclose(trained.weights[network], untrained_agent(trained.config).weights()[network])
 
     table = allocenv.evaluate("storage", {"mine": trained}, against="slow_only", instances=trace_file).to_pandas()
     assert table.valid.all()

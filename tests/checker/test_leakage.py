@@ -175,7 +175,7 @@ def test_the_sets_for_testing_and_for_tuning_are_disjoint(name, test_set, valida
 
 
 #: Evaluations trust our own baselines, so this is the only check of them. These play too slowly for `.ci/run`.
-SLOW_BASELINES = ("round_genetic", "sibyl", "harmonia")
+SLOW_BASELINES = ("round_genetic", "sibyl", "harmonia", "page_value")
 SETTINGS_WITH_A_HIDDEN_FUTURE = [
     ("storage", {}),
     ("storage/migration", {}),
@@ -201,7 +201,7 @@ def test_no_built_in_baseline_reads_the_future(name, params, are_slow):
 
 
 HIDDEN_FUTURES = ("storage", "task", "budget", "voting")
-OWN_PROBLEMS = {"preassign": "task", "sibyl": "storage", "harmonia": "storage"}
+OWN_PROBLEMS = {"preassign": "task", "sibyl": "storage", "harmonia": "storage", "page_value": "storage"}
 
 
 def new_agent(config_name, agent_class=TrainedAgent, **overrides):

@@ -19,7 +19,7 @@ from tests.support.paths import DATA
 STORED_FILE = DATA / "instance_sets.json"
 STORED = json.loads(STORED_FILE.read_text())  # problem -> set with its version -> label -> checksums
 
-SETS_OF_REAL_DATA = {"vm": ["t1_validation"], "storage": ["real", "hosting"]}
+SETS_OF_REAL_DATA = {"vm": ["t1_validation"], "storage": ["real", "hosting", "six_disks"]}
 
 
 def checked_sets(problem_name):

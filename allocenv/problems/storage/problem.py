@@ -41,17 +41,17 @@ from allocenv.problems.storage.episode import (
     slow_only_latency_us,
 )
 from allocenv.problems.storage.instances.sets import (
-    HOSTING,
     INSTANCE_SETS,
     REAL_SETS,
+    RECORDING_STARTS,
     FirstHalves,
     FixedWindows,
     SyntheticMix,
     Window,
     WindowSource,
-    hosting_replays,
     real_replays,
     replay_of,
+    replays_of_starts,
     windows_overlap,
     with_other_future,
     with_other_held_out,
@@ -127,13 +127,14 @@ class Storage(Problem[BatchState, Window]):
         devices: the device names, fastest first, such as `H,M` or `H,M,L`; see `devices.py`.
         shares: the capacity of each device but the last: fractions of the trace's pages, or text such as `64GiB`.
         accounting: who waits for page moves: the request that causes them (`charged`), later requests (`background`),
-            or none (`free`). The default is `charged` in mode `placement`, and `background` otherwise.
+            or none (`free`). With `free_evictions`, as in Sibyl's code, a request waits only for the moves of its own
+            pages. The default is `charged` in mode `placement`, and `background` otherwise.
         loop: `closed` for one request at a time, or `open` for requests that arrive at their timestamps. The default
             is `closed` in mode `placement`. Mode `migration` needs `open`.
         wear_price: the cost of writing to the fastest device, in microseconds per KiB. The default is 0 in mode
             `placement`, and 2 otherwise.
-        burst_reserve: the fraction of the largest burst of writes so far for which `heat` keeps room free. It needs
-            the idle time of an open loop. The default is 0.32 in mode `placement`, and 1 otherwise.
+        burst_reserve: the fraction of the largest burst of writes so far for which `heat` and `page_value` keep room
+            free. It needs the idle time of an open loop. The default is 0.32 in mode `placement`, and 1 otherwise.
         heat_settings: changes to the other settings of `heat`, such as `min_reserve=0.1,bias=-1.5`; see
             `heat_settings.py`. In mode `migration`, `train --input` tunes them unless you set them. They make the
             baseline `tuned_heat`, and hold wherever another heuristic or an oracle leaves decisions to `heat`. An
@@ -563,8 +564,8 @@ class Storage(Problem[BatchState, Window]):
     def _replays_of(self, set_name: str) -> Iterable[Window]:
         if set_name in REAL_SETS:
             return map(self._as_read, real_replays(set_name))
-        if set_name == HOSTING:
-            return map(self._as_read, hosting_replays())
+        if set_name in RECORDING_STARTS:
+            return map(self._as_read, replays_of_starts(set_name))
         if set_name in REAL_TRACES:
             return map(replay_of, self._read([set_name]).groups[0])
         return map(replay_of, self.windows.test_traces())

@@ -2,7 +2,13 @@
 
 from allocenv.core.instances import origin
 from allocenv.core.spec import ProblemSpec
-from allocenv.problems.storage.instances.sets import HOSTING, INSTANCE_SET_PARAMS, INSTANCE_SETS, REAL_SETS, VERSION
+from allocenv.problems.storage.instances.sets import (
+    INSTANCE_SET_PARAMS,
+    INSTANCE_SETS,
+    REAL_SETS,
+    RECORDING_STARTS,
+    VERSION,
+)
 from allocenv.problems.storage.instances.sources import REAL_TRACES, known_traces
 from allocenv.problems.storage.own_data import OWN_DATA
 from allocenv.problems.storage.problem import Storage
@@ -53,7 +59,7 @@ SPEC = ProblemSpec(
     instance_set_params=INSTANCE_SET_PARAMS,
     instance_set_version=VERSION,
     n_validation_instances=21,  # seven of each generator; the score on one trace ranges from 0.7 to 1.7
-    origins=dict.fromkeys([*REAL_SETS, HOSTING, *REAL_TRACES], origin.REAL),
+    origins=dict.fromkeys([*REAL_SETS, *RECORDING_STARTS, *REAL_TRACES], origin.REAL),
     catalogue=CATALOGUE,
     own_data=OWN_DATA,
     training_advice=training_advice,

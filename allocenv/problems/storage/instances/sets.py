@@ -58,6 +58,19 @@ HOSTING = "hosting"
 HOSTING_SERVERS = ("mysql", "webserver", "mssql")
 HOSTING_REQUESTS = 40_000  # the shortest has hardly more
 
+# The sets that replay the starts of recordings, with the number of requests of each
+RECORDING_STARTS = {
+    HOSTING: dict.fromkeys(HOSTING_SERVERS, HOSTING_REQUESTS),
+    "six_disks": {
+        "cloudphysics": 113_872,
+        "hplajw": 44_519,
+        "financial1": 10_000,
+        "mysql": 60_000,
+        "webserver": 60_000,
+        "mssql": 42_976,
+    },
+}
+
 N_TEST_TRACES = 4  # of a group in a source; all of them would take long
 MIN_REPLAY_REQUESTS = 100  # a shorter trace cannot be split into a half to learn from and a half to measure
 VALIDATION_EPISODES = 10  # a validation replay is at most as long as this many training windows
@@ -77,6 +90,10 @@ INSTANCE_SETS = {
     "real_validation": "the same from their first halves, for tuning",
     "real_migration": f"the parts of {', '.join(_FOR_MIGRATION)} in `real`, in mode `migration`",
     HOSTING: f"the first {HOSTING_REQUESTS:,} requests of {', '.join(HOSTING_SERVERS)}, with H,L_SSD; only for tests",
+    "six_disks": (
+        "cloudphysics, hplajw and financial1, on which `heat` and `page_value` were tuned, and up to 60,000 requests "
+        f"of {', '.join(HOSTING_SERVERS)}"
+    ),
     **REAL_TRACES,
 }
 INSTANCE_SET_PARAMS: dict[str, dict[str, object]] = {
@@ -242,10 +259,10 @@ def real_replays(set_name: str) -> Iterator[Window]:
                 yield replace(replay_of(part), recording=recording, offset=offset)
 
 
-def hosting_replays() -> Iterator[Window]:
-    """Yield the replays of the set `hosting`. Raises MissingData without their files."""
-    for server in HOSTING_SERVERS:
-        yield replay_of(replace(find_trace(server).head(HOSTING_REQUESTS), name=server))
+def replays_of_starts(set_name: str) -> Iterator[Window]:
+    """Yield the replays of one of the `RECORDING_STARTS`. Raises MissingData without their files."""
+    for recording, n_requests in RECORDING_STARTS[set_name].items():
+        yield replay_of(replace(find_trace(recording).head(n_requests), name=recording))
 
 
 class WindowSource(Protocol):

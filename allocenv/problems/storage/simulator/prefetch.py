@@ -64,6 +64,12 @@ def with_room_to_prefetch(trace: Trace) -> Trace:
     return trace.with_pages(np.maximum(address - MIN_EXTENT_PAGES, 0), address + n_pages + n_ahead)
 
 
+def validate_room_to_prefetch(trace: Trace) -> None:
+    """Raise ValueError unless the trace comes from `with_room_to_prefetch`."""
+    if trace.original_footprint is None:
+        raise ValueError("Expected a trace from `with_room_to_prefetch`; otherwise prefetching sees the future.")
+
+
 @kernel
 def list_candidates(requests: Requests, history: History, state: State, candidates: CandidateExtents, row: int) -> None:
     """Write the candidates of the next request, before it is served. The trace needs `with_room_to_prefetch`."""

@@ -47,6 +47,7 @@ from allocenv.problems.storage.simulator.prefetch import (
     pages_to_promote,
     prefetch,
     source_of,
+    validate_room_to_prefetch,
 )
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
@@ -77,8 +78,8 @@ class HeatReplayer:
         compiled_system = system.compile(trace)
         self.is_guarded = is_guarded
         self.chooser = chooser if compiled_system.open_loop else NOT_AT_ALL
-        if self.chooser != NOT_AT_ALL and trace.original_footprint is None:
-            raise ValueError("Expected a trace from `with_room_to_prefetch`; otherwise prefetching sees the future.")
+        if self.chooser != NOT_AT_ALL:
+            validate_room_to_prefetch(trace)
 
         self.settings = heat_settings_of(system)
         self.prefetch_settings = prefetch_settings_of(system)
@@ -165,38 +166,61 @@ def _choose_by_rule(
     row: int,
 ) -> tuple[int, int]:
     """Return the slot and the device with the highest expected gain, or the stop if none has any."""
-    read = state.next_request[row] - 1
-    first_in_window = max(read - RATE_WINDOW, 0)
-    window_us = (requests.time[read] - requests.time[first_in_window]) * system.us_per_tick
-    arrivals_per_us = (read - first_in_window) / max(window_us, 1.0)
-
     best_slot = STOP_SLOT
     best_device = system.capacity.size - 1
     best_gain_us = 0.0
 
     for slot in range(N_CANDIDATES):
-        source = source_of(state.alloc.bin_of, candidates, row, slot)
-        if source == 0:
+        if source_of(state.alloc.bin_of, candidates, row, slot) == 0:
             continue
 
         log_odds = _log_odds(requests, history, prefetch_settings, state, candidates, row, slot)
         n_reads = prefetch_settings.reads_per_hit / (1.0 + math.exp(-log_odds))
-        read_pages = requests.n_pages[read] if slot < FIRST_SUCCESSOR else candidates.n_pages[row, slot]
 
-        for device in range(source):
-            cost_us = settings.wear_weight * wear_us(system, device, 1)
-            cost_us += room_price_us(system, settings, prices, row, device, True)
-            n_pages = pages_to_promote(system, state, candidates, row, slot, device)
-            gain_us = n_pages * (n_reads * page_saving_us(system, source, device, read_pages) - cost_us)
-
-            # A request that arrives during the prefetch waits for half of it, on average.
-            busy_us = access_us(system, source, READ, n_pages, False)
-            gain_us -= arrivals_per_us * busy_us * busy_us / 2
-            if gain_us > best_gain_us:
-                best_slot = slot
-                best_device = device
-                best_gain_us = gain_us
+        device, gain_us = best_promotion(requests, system, settings, state, prices, candidates, row, slot, n_reads)
+        if gain_us > best_gain_us:
+            best_slot = slot
+            best_device = device
+            best_gain_us = gain_us
     return best_slot, best_device
+
+
+@kernel
+def best_promotion(
+    requests: Requests,
+    system: CompiledSystem,
+    settings: HeatSettings,
+    state: State,
+    prices: EvictionPrices,
+    candidates: CandidateExtents,
+    row: int,
+    slot: int,
+    n_reads: float,
+) -> tuple[int, float]:
+    """Return the best device for an extent that expects `n_reads` reads, and the gain, which is 0 if none pays."""
+    read = state.next_request[row] - 1
+    first_in_window = max(read - RATE_WINDOW, 0)
+    window_us = (requests.time[read] - requests.time[first_in_window]) * system.us_per_tick
+    arrivals_per_us = (read - first_in_window) / max(window_us, 1.0)
+
+    source = source_of(state.alloc.bin_of, candidates, row, slot)
+    read_pages = requests.n_pages[read] if slot < FIRST_SUCCESSOR else candidates.n_pages[row, slot]
+
+    best_device = source
+    best_gain_us = 0.0
+    for device in range(source):
+        cost_us = settings.wear_weight * wear_us(system, device, 1)
+        cost_us += room_price_us(system, settings, prices, row, device, True)
+        n_pages = pages_to_promote(system, state, candidates, row, slot, device)
+        gain_us = n_pages * (n_reads * page_saving_us(system, source, device, read_pages) - cost_us)
+
+        # A request that arrives during the prefetch waits for half of it, on average.
+        busy_us = access_us(system, source, READ, n_pages, False)
+        gain_us -= arrivals_per_us * busy_us * busy_us / 2
+        if gain_us > best_gain_us:
+            best_device = device
+            best_gain_us = gain_us
+    return best_device, best_gain_us
 
 
 @kernel

@@ -70,6 +70,13 @@ def glorot_weights(sizes: LongArray, rng: np.random.Generator) -> Array:
     return np.concatenate(parts)
 
 
+def set_constant_output(network: MLP, value: float) -> None:
+    """Set the last layer of the training weights so that every output has this value, whatever the input."""
+    n_hidden, n_outputs = network.sizes[-2:]
+    network.training_weights[-(n_hidden + 1) * n_outputs :] = 0.0
+    network.training_weights[-n_outputs:] = value
+
+
 @kernel
 def fast_exp(x: float) -> float:
     """Return e**x to 11 digits, with x clipped to ±690. Unlike `math.exp`, it can be vectorised in a loop."""
@@ -136,6 +143,14 @@ def forward_from(sizes: LongArray, weights: Array, preactivations: Array, activa
 
         weights_begin += (n_in + 1) * n_out
         inputs_begin = outputs_begin
+
+
+@kernel
+def forward(network: MLP, inputs: Array) -> None:
+    """Run the training weights on these inputs. The outputs are at the end of the network's activations."""
+    for j in range(inputs.size):
+        network.activations[j] = inputs[j]
+    forward_from(network.sizes, network.training_weights, network.preactivations, network.activations, 0)
 
 
 @kernel

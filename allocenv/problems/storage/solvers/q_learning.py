@@ -25,6 +25,8 @@ from allocenv.problems.storage.solvers.mlp import (
 )
 from allocenv.problems.storage.solvers.replay_buffer import ReplayBuffer, sample_transition
 
+MAX_RETURN = 1.0  # both agents scale their rewards so that no return is higher
+
 
 @dataclass(frozen=True)
 class Hyperparameters:
@@ -66,6 +68,12 @@ def new_q_network(
     )
     update_acting_weights(q_net)
     return q_net
+
+
+def set_weights(q_net: QNetwork, weights: Array) -> None:
+    """Replace both the training weights and the acting weights."""
+    q_net.network.training_weights[:] = weights
+    update_acting_weights(q_net)
 
 
 @kernel

@@ -40,7 +40,7 @@ class ReplayPolicy(SimulatedPolicy):
     Args:
         make: builds the replayer.
         seed: the seed for the replayer and for the devices' service times.
-        prefetches: whether the replayer needs a trace with room to prefetch.
+        prefetches: whether the replayer prefetches in an open loop.
     """
 
     make: ReplayerFactory
@@ -75,10 +75,13 @@ class ReplayPolicy(SimulatedPolicy):
             figures_at=partial(self._figures_at, problem, window),
         )
 
+    def simulated_trace(self, trace: Trace, system: System) -> Trace:
+        """Return the trace as the replayer needs it: with room to prefetch, if it does that on this system."""
+        return with_room_to_prefetch(trace) if self.prefetches and system.loop == "open" else trace
+
     def _start(self, problem: Storage, window: Window) -> tuple[Simulation, Replayer]:
-        trace = with_room_to_prefetch(window.trace) if self.prefetches else window.trace
-        trace = trace.part(0, window.end)
         system = problem.systems[window.system]
+        trace = self.simulated_trace(window.trace, system).part(0, window.end)
 
         replayer = self.make(trace, system, self.seed)
         return Simulation(trace, system, self.seed), replayer

@@ -11,6 +11,7 @@ initialisation, and the acting network as the target network.
 Source: Singh et al., "Sibyl: Adaptive and Extensible Data Placement in Hybrid Storage Systems", ISCA 2022.
 """
 
+from collections.abc import Mapping
 from typing import NamedTuple
 
 import numpy as np
@@ -27,18 +28,19 @@ from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.problems.storage.solvers.binned_features import observe_for_sibyl, sibyl_bin_counts
 from allocenv.problems.storage.solvers.c51 import N_ATOMS, Distributions, c51_step, greedy_c51_action
 from allocenv.problems.storage.solvers.q_learning import (
+    MAX_RETURN,
     Hyperparameters,
     QNetwork,
     forward_acting,
     new_q_network,
     serve_and_train,
+    set_weights,
     update_acting_weights,
 )
 from allocenv.problems.storage.solvers.replay_buffer import ReplayBuffer, add_transition, empty_buffer, set_next_obs
 
 PUBLISHED_PARAMS = Hyperparameters(hidden_sizes=(20, 30), gamma=0.9, learning_rate=1e-4)
 EVICTION_PENALTY = 0.001  # subtracted from the reward for each microsecond of eviction (section 5)
-MAX_RETURN = 1.0
 
 
 @by_address
@@ -74,8 +76,12 @@ class Sibyl:
             obs=np.zeros(len(n_bins), np.uint8),
             rng=make_rng(seed),
         )
-        self.q_networks = {"placement": self.state.q_net}
+        self.networks = {"placement": self.state.q_net.network}
         self.losses: dict[str, float] = {}  # of the last gradient step
+
+    def load_weights(self, weights: Mapping[str, Array]) -> None:
+        """Start from these weights of the `networks`."""
+        set_weights(self.state.q_net, weights["placement"])
 
     def __call__(self, simulation: Simulation, n_requests: int) -> None:
         """Serve the next requests, and train after every period."""

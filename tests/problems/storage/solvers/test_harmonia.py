@@ -56,7 +56,7 @@ def last_candidates(harmonia):
     return migration.candidates[: migration.n_candidates[0]].tolist()
 
 
-def test_the_placement_agent_decides_only_on_writes_and_first_accesses():
+def test_the_placement_agent_decides_only_on_writes():
     trace = trace_of([0, 0, 0, 1], is_write=[READ, READ, WRITE, WRITE])
     system = System.from_names("H&M")
     harmonia = Harmonia(trace, system)
@@ -64,18 +64,27 @@ def test_the_placement_agent_decides_only_on_writes_and_first_accesses():
     simulate(trace, system, harmonia)
 
     buffer = harmonia.state.placement.buffer
-    assert buffer.n_added[0] == 3
-    assert buffer.obs[:3, :4].tolist() == [  # is_write, size, interval, access count
-        [0, 0, NEVER_BIN, 0],
+    assert buffer.n_added[0] == 2
+    assert buffer.obs[:2, :4].tolist() == [  # is_write, size, interval, access count
         [1, 0, 1, 2],
         [1, 0, NEVER_BIN, 0],
     ]
 
 
+@pytest.mark.parametrize("seed", range(8))
+def test_whatever_its_first_weights_it_tries_the_fast_device(seed):
+    trace = trace_of(100 * np.arange(4000), is_write=True, time_us=5000 * np.arange(4000))
+    system = System.from_names("H&M", loop="open", accounting="background")
+
+    simulation = simulate(trace, system, Harmonia(trace, system, seed))
+
+    assert simulation.summary().mean < 1.5 * H_WRITE_US  # a write to M takes 37 us
+
+
 def test_a_batch_holds_the_coldest_fast_pages_and_the_hottest_slow_ones():
-    """The fast device holds six pages. The writes leave pages 2 to 7 on it, and then 8 and 9 evict 2 and 3."""
-    writes = [*range(8)]
-    reads = [*range(8), *[8] * 14, *[9] * 20]
+    """The fast device holds six pages. The writes leave pages 4 to 9 on it, which are then read in that order."""
+    writes = [*range(10)]
+    reads = [*range(8), *[8] * 12, *[9] * 20]
     trace = trace_of(writes + reads, is_write=[WRITE] * len(writes) + [READ] * len(reads))
     system = System.from_names("H&M", shares=(0.6,))
     harmonia = fixed_harmonia(trace, system, place_on=FAST, migrate_to=SLOW)
@@ -83,7 +92,7 @@ def test_a_batch_holds_the_coldest_fast_pages_and_the_hottest_slow_ones():
     simulation = simulate(trace, system, harmonia)
 
     cold_pages = [4, 5, 6, 7, 8]
-    hot_pages = [1, 0, 3, 2]  # 0 and 1 were queued again by their reads; of equal counts, the latest comes first
+    hot_pages = [3, 2, 1, 0]  # of equal counts, the latest comes first
     assert last_candidates(harmonia) == cold_pages + hot_pages
     assert np.flatnonzero(simulation.state.alloc.bin_of[0] == FAST).tolist() == [9]
 

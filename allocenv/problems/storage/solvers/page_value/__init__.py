@@ -1,0 +1,1 @@
+"""The online agent `page_value`. Start reading at `agent.py`."""

@@ -1,0 +1,150 @@
+"""Write the table of storage's online agents, each paper's agent in that paper's setting.
+
+python -m benchmarks.pages.online_agents               # write it from the stored figures
+python -m benchmarks.pages.online_agents --rerun SEED  # first measure again, with three seeds; this needs the real data
+"""
+
+import argparse
+import json
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from allocenv.core import Array
+from allocenv.core.reporting.differences import format_difference
+from allocenv.core.reporting.statistics import Interval, mean_interval
+from allocenv.evaluation.tables.text import markdown_grid
+from allocenv.problems.storage.episode import slow_only_latency_us
+from allocenv.problems.storage.instances.sets import replays_of_starts
+from allocenv.problems.storage.simulator.simulation import measure_second_half
+from allocenv.problems.storage.simulator.system import System
+from allocenv.problems.storage.simulator.trace import Trace
+from allocenv.problems.storage.solvers.online import ONLINE_LEARNERS, make_harmonia, make_page_value
+from allocenv.problems.storage.solvers.registry import POLICIES, PREFETCHING_POLICIES
+from allocenv.problems.storage.solvers.replay import ReplayPolicy
+from allocenv.utils.files.io import write_atomically
+from benchmarks.pages.marks import STORED, page_of, replace_table
+
+NAME = "online-agents"
+FIGURES_FILE = STORED / "online_agents.json"
+
+N_SEEDS = 3
+MAX_DISK_LOAD = 0.1  # at the recorded speed, a hard disk would have no idle time
+
+
+class Setting(NamedTuple):
+    """A row of the table."""
+
+    title: str
+    devices: str
+    loop: str
+    accounting: str
+
+
+SETTINGS = {
+    "sibyl": Setting("Sibyl's: free evictions", "H,M", "closed", "free_evictions"),
+    "harmonia": Setting("Harmonia's: idle time, background moves", "H,M", "open", "background"),
+    "charged": Setting("no idle time, moves charged", "H,M", "closed", "charged"),
+    "two": Setting("idle time, moves charged", "H,M", "open", "charged"),
+    "three": Setting("idle time, moves charged", "H,M,L_SSD", "open", "charged"),
+    "four": Setting("idle time, moves charged", "H,M,L_SSD,L", "open", "charged"),
+}
+
+METHODS = {name: POLICIES[name].make for name in ("slow_only", "cde", "sibyl", "harmonia", "heat", "page_value")} | {
+    "harmonia untrained": lambda trace, system, seed: make_harmonia(trace, system, seed, {"gradient_steps": 0}),
+    "page_value untrained": lambda trace, system, seed: make_page_value(trace, system, seed, {"learning_rate": 0.0}),
+}
+COLUMNS = ("cde", "sibyl", "harmonia", "harmonia untrained", "heat", "page_value", "page_value untrained")
+
+
+def system_for(setting: Setting, trace: Trace) -> System:
+    """Return the system of a row. If requests arrive by the clock, the trace is slowed down for a hard disk."""
+    system = System.from_names(setting.devices, loop=setting.loop, accounting=setting.accounting)
+    if setting.loop == "closed" or not system.devices[-1].seek_us:
+        return system
+
+    busy_us = slow_only_latency_us(trace.requests, replace(system, loop="closed").compile(trace)).sum()
+    recorded_us = trace.requests.time[-1] / 1e3
+    return replace(system, speed=min(1.0, float(MAX_DISK_LOAD * recorded_us / busy_us)))
+
+
+def measure(setting: Setting, method: str, traces: list[Trace], first_seed: int) -> list[list[float]]:
+    """Return the mean latency in microseconds, for each trace and each seed. A heuristic needs only one seed."""
+    name = method.removesuffix(" untrained")
+    policy = ReplayPolicy(METHODS[method], prefetches=name in PREFETCHING_POLICIES)
+    seeds = range(first_seed, first_seed + (N_SEEDS if name in ONLINE_LEARNERS else 1))
+
+    latencies_us = []
+    for index, recorded_trace in enumerate(traces):
+        system = system_for(setting, recorded_trace)
+        trace = policy.simulated_trace(recorded_trace, system)
+
+        # Each trace gets other initial weights, so that a lucky start does not count six times.
+        agents = (policy.make(trace, system, seed * len(traces) + index) for seed in seeds)
+        latencies_us.append([round(measure_second_half(trace, system, agent).mean, 3) for agent in agents])
+    return latencies_us
+
+
+def rerun(first_seed: int) -> None:
+    """Measure every method in every setting, and store the figures."""
+    traces = [replay.trace for replay in replays_of_starts("six_disks")]
+
+    latencies_us: dict[str, Any] = {}
+    for key, setting in SETTINGS.items():
+        print(f"Measuring {setting.devices}; {setting.title}", flush=True)
+        latencies_us[key] = {method: measure(setting, method, traces, first_seed) for method in METHODS}
+
+    figures = {"first_seed": first_seed, "traces": [trace.name for trace in traces], "latencies_us": latencies_us}
+    write_atomically(FIGURES_FILE, json.dumps(figures) + "\n")
+
+
+def stored_figures() -> dict[str, Any]:
+    """Return what `rerun` has stored."""
+    figures: dict[str, Any] = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))
+    return figures
+
+
+def ratio(setting: str, method: str, reference: str) -> Interval:
+    """Return the geometric mean of a method's latency over that of another, with its interval over the traces."""
+    latencies_us = stored_figures()["latencies_us"][setting]
+
+    def log_latency(name: str) -> Array:
+        logs: Array = np.log(latencies_us[name]).mean(axis=1)
+        return logs
+
+    return Interval(*np.exp([*mean_interval(log_latency(method) - log_latency(reference))]))
+
+
+def table() -> str:
+    """Return the table of the stored figures, with its footer."""
+    rows = []
+    for key, setting in SETTINGS.items():
+        cells = [f"{ratio(key, method, 'slow_only').mean:.2f}" for method in COLUMNS]
+        lead = Interval(*(bound - 1.0 for bound in ratio(key, "page_value", "heat")))
+        rows.append([setting.title, setting.devices, *cells, format_difference(lead, 1.0)])
+
+    first_seed = stored_figures()["first_seed"]
+    columns = ["untrained" if method.endswith("untrained") else method for method in COLUMNS]
+    footer = (
+        f"`python -m benchmarks.pages.online_agents --rerun {first_seed}`; six_disks; real data; geometric means of "
+        f"the latency relative to `slow_only`, lower is better; seeds {first_seed} to {first_seed + N_SEEDS - 1}. "
+        "A column `untrained` is the agent to its left, with learning switched off. ± is the 95% confidence interval "
+        "over the disks. \\* Not significant. With the hard disk L, each trace is slowed down until that disk alone "
+        f"would be at most {MAX_DISK_LOAD:.0%} busy."
+    )
+    return f"{markdown_grid(['setting', 'devices', *columns, 'page_value vs. heat'], rows)}\n\n{footer}\n"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--rerun", type=int, metavar="SEED", help="measure again, with this seed and the next two")
+    arguments = parser.parse_args()
+
+    if arguments.rerun is not None:
+        rerun(arguments.rerun)
+    replace_table(page_of(NAME), NAME, table())
+
+
+if __name__ == "__main__":
+    main()
