@@ -13,8 +13,9 @@ from allocenv.cli.app import app
 from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.problems.registry import REGISTRY
+from allocenv.problems.storage.instances.sources import find_trace
 from benchmarks.leaderboard import run as leaderboard
-from benchmarks.pages import front_page, papers, readme_table, recorded_systems
+from benchmarks.pages import front_page, online_agents, papers, readme_table, recorded_systems
 from benchmarks.pages.marks import ROOT, STORED, problem_pages, replace_table
 from benchmarks.pages.tables import stored_arguments, table_names, table_of
 from benchmarks.smollm import report as smollm
@@ -64,7 +65,7 @@ def objectives(results):
 def test_every_table_has_its_results():
     marked_names = re.findall(r"<!-- (\S+):start -->", PROBLEM_PAGES)
 
-    assert sorted(marked_names) == sorted([*table_names(), *smollm.tables()])
+    assert sorted(marked_names) == sorted([*table_names(), *smollm.tables(), online_agents.NAME])
     assert "vm-instances" in marked_names
 
 
@@ -140,13 +141,33 @@ def test_the_tables_of_the_recorded_systems_are_what_the_stored_figures_give():
 @pytest.mark.slow
 @pytest.mark.parametrize("name", recorded_systems.EVALUATIONS)
 def test_the_best_heuristic_on_a_recorded_system_has_its_stored_result(name):
-    problem, instances, _, params, _ = recorded_systems.EVALUATIONS[name]
+    problem, instances, _, params, *_ = recorded_systems.EVALUATIONS[name]
     figures = json.loads(recorded_systems.FIGURES_FILE.read_text("utf-8"))[name]
     heuristic = figures["heuristic"]
 
     results = allocenv.evaluate(problem, instances=instances, against=heuristic, params=params, limit=1)
 
     assert results.rows[0].objective == pytest.approx(figures["methods"][heuristic]["costs"][0])
+
+
+def test_the_table_of_the_online_agents_is_what_the_stored_figures_give():
+    assert table_on_page(online_agents.NAME) == online_agents.table()
+
+
+@pytest.mark.data
+@pytest.mark.slow
+@pytest.mark.parametrize("method", ["heat", "sibyl", "harmonia", "page_value"])
+def test_an_online_agent_has_its_stored_result_on_the_shortest_disk(method):
+    figures = online_agents.stored_figures()
+    index = figures["traces"].index("financial1")
+    trace = find_trace("financial1")
+
+    latencies_us = online_agents.measure(
+        online_agents.SETTINGS["harmonia"], method, trace, index, figures["first_seed"]
+    )
+
+    # Online learners amplify the differences in rounding between processors.
+    assert latencies_us == pytest.approx(figures["latencies_us"]["harmonia"][method][index], rel=0.05)
 
 
 def test_the_tables_of_the_readme_are_what_the_stored_figures_give():

@@ -328,7 +328,10 @@ def test_a_wrong_result_of_a_hook_is_named(method, result, message):
         allocenv.check_problem(variant(**SMALL_PARAMS["vm"]))
 
 
-@pytest.mark.parametrize(("name", "config"), [("storage", "sibyl"), ("storage", "harmonia"), ("task", "preassign")])
+@pytest.mark.parametrize(
+    ("name", "config"),
+    [("storage", "sibyl"), ("storage", "harmonia"), ("storage", "page_value"), ("task", "preassign")],
+)
 def test_an_agent_that_bypasses_the_hooks_refuses_them(name, config):
     with pytest.raises(UserError, match="computes its own rewards and features"):
         allocenv.train(f"{MODULE}:{name}.Changed/{config}", overrides=SMALL_PARAMS[name] | {"train.n_eval_episodes": 1})

@@ -29,6 +29,7 @@ from benchmarks.pages.marks import STORED, page_of, replace_table
 NAME = "online-agents"
 FIGURES_FILE = STORED / "online_agents.json"
 
+N_DISKS = 6
 N_SEEDS = 3
 MAX_DISK_LOAD = 0.1  # at the recorded speed, a hard disk would have no idle time
 
@@ -69,21 +70,18 @@ def system_for(setting: Setting, trace: Trace) -> System:
     return replace(system, speed=min(1.0, float(MAX_DISK_LOAD * recorded_us / busy_us)))
 
 
-def measure(setting: Setting, method: str, traces: list[Trace], first_seed: int) -> list[list[float]]:
-    """Return the mean latency in microseconds, for each trace and each seed. A heuristic needs only one seed."""
+def measure(setting: Setting, method: str, trace: Trace, index: int, first_seed: int) -> list[float]:
+    """Return the mean latency on the disk with this index, in microseconds, for each seed. A heuristic needs one."""
     name = method.removesuffix(" untrained")
     policy = ReplayPolicy(METHODS[method], prefetches=name in PREFETCHING_POLICIES)
     seeds = range(first_seed, first_seed + (N_SEEDS if name in ONLINE_LEARNERS else 1))
 
-    latencies_us = []
-    for index, recorded_trace in enumerate(traces):
-        system = system_for(setting, recorded_trace)
-        trace = policy.simulated_trace(recorded_trace, system)
+    system = system_for(setting, trace)
+    trace = policy.simulated_trace(trace, system)
 
-        # Each trace gets other initial weights, so that a lucky start does not count six times.
-        agents = (policy.make(trace, system, seed * len(traces) + index) for seed in seeds)
-        latencies_us.append([round(measure_second_half(trace, system, agent).mean, 3) for agent in agents])
-    return latencies_us
+    # Each disk gets other initial weights, so that a lucky start does not count six times.
+    agents = (policy.make(trace, system, seed * N_DISKS + index) for seed in seeds)
+    return [round(measure_second_half(trace, system, agent).mean, 3) for agent in agents]
 
 
 def rerun(first_seed: int) -> None:
@@ -93,7 +91,10 @@ def rerun(first_seed: int) -> None:
     latencies_us: dict[str, Any] = {}
     for key, setting in SETTINGS.items():
         print(f"Measuring {setting.devices}; {setting.title}", flush=True)
-        latencies_us[key] = {method: measure(setting, method, traces, first_seed) for method in METHODS}
+        latencies_us[key] = {
+            method: [measure(setting, method, trace, index, first_seed) for index, trace in enumerate(traces)]
+            for method in METHODS
+        }
 
     figures = {"first_seed": first_seed, "traces": [trace.name for trace in traces], "latencies_us": latencies_us}
     write_atomically(FIGURES_FILE, json.dumps(figures) + "\n")

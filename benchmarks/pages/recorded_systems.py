@@ -33,6 +33,7 @@ ROLES = {
     kinds.NAIVE: "naive baseline",
     kinds.HEURISTIC: "heuristic",
     kinds.PRETRAINED: "agent",
+    kinds.LEARNED: "online agent",
     kinds.PLANNER: "search",
 }
 
@@ -45,26 +46,35 @@ class Evaluation(NamedTuple):
     against: str = "naive,heuristic,pretrained"
     params: Mapping[str, Any] = {}
     usual_rule: str = ""
+    seeds: Mapping[str, int] = {}  # the options `seed` and `seeds`, if a method is random
 
     @property
     def command(self) -> str:
         settings = "".join(f" --set {name}={value}" for name, value in self.params.items())
+        settings += "".join(f" --{name} {value}" for name, value in self.seeds.items())
         return f"allocenv evaluate {self.problem} --instances {self.instances}{settings} --against {self.against}"
 
+
+STORAGE_METHODS = "naive,heuristic,pretrained,page_value"
+STORAGE_SEEDS = {"seed": 64455, "seeds": 3}
 
 EVALUATIONS = {
     "google-chunks": Evaluation("vm", "google", "naive,heuristic,pretrained,planner"),
     "google-empty": Evaluation("vm", "google", "naive,heuristic,planner", {"objective": "empty"}, usual_rule="greedy"),
-    "hosting-placement": Evaluation("storage", "hosting"),
-    "hosting-migration": Evaluation("storage/migration", "hosting", usual_rule="heat"),
+    "hosting-placement": Evaluation("storage", "hosting", STORAGE_METHODS, seeds=STORAGE_SEEDS),
+    "hosting-migration": Evaluation(
+        "storage/migration", "hosting", STORAGE_METHODS, usual_rule="heat", seeds=STORAGE_SEEDS
+    ),
     "san-francisco": Evaluation("task", "san_francisco", usual_rule="nearest"),
 }
 
 
 def measure(evaluation: Evaluation, processes: int | None) -> dict[str, Any]:
     """Run an evaluation, and return the figures of its table."""
-    problem, instances, against, params, usual_rule = evaluation
-    results = allocenv.evaluate(problem, instances=instances, against=against, params=params, processes=processes)
+    problem, instances, against, params, usual_rule, seeds = evaluation
+    results = allocenv.evaluate(
+        problem, instances=instances, against=against, params=params, processes=processes, **seeds
+    )
     final = results.final()
     heuristic = best_rule(results)
     assert heuristic is not None

@@ -1,30 +1,24 @@
 """Measure and print the tables of storage's results that combine several systems or traces. They need the real data.
 
-python -m benchmarks.pages.storage_tables accountings   # the papers' agents, under each accounting of moves
-python -m benchmarks.pages.storage_tables idle          # the pretrained agent for migration against the rule
-python -m benchmarks.pages.storage_tables devices       # two, three and four devices
-python -m benchmarks.pages.storage_tables pair          # the agents for placement and for migration together
+python -m benchmarks.pages.storage_tables idle     # the pretrained agent for migration against the rule
+python -m benchmarks.pages.storage_tables devices  # two, three and four devices
+python -m benchmarks.pages.storage_tables pair     # the agents for placement and for migration together
 """
 
 import argparse
 from itertools import islice, product
-from statistics import fmean, geometric_mean
-from time import process_time
+from statistics import geometric_mean
 
 import numpy as np
 
 import allocenv
 from allocenv.core.reporting.statistics import margin_of_error, one_per_source
 from allocenv.core.solving.rollout import rollout
-from allocenv.problems.storage.instances.sets import excerpt_of, replay_of
-from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.solvers.registry import replay_policy
 from allocenv.problems.storage.two_agents import TwoAgentEpisode
 from allocenv.utils.code.provenance import machine
 
-SEEDS = (0, 1, 2)
-RANDOM_POLICIES = ("lru_p05", "sibyl", "harmonia")
 DEVICE_PAIRS = ("H,M", "H,L_SSD")
 IDLE_PARAMS = {"mode": "migration", "max_requests": 200_000, "assumed_interval_ms": 5.0}
 IDLE_TRACES = {
@@ -38,49 +32,6 @@ SYSTEMS = {"H,L_SSD": "0.05", "H,M,L_SSD": "0.05,0.1", "H,M,L": "0.05,0.1", "H,M
 PLACEMENT_SETS = {"synthetic": "test", "real": "real"}
 MIGRATION_SETS = {"synthetic": "test", "real": "real_migration"}
 N_PAIR_TRACES = 12
-
-
-def simulate(name, problem, window):
-    """Return a named policy's metrics for each seed, with the CPU time per request."""
-    results = []
-    for seed in SEEDS if name in RANDOM_POLICIES else SEEDS[:1]:
-        policy = replay_policy(name, problem, seed)
-        policy.simulate(problem, excerpt_of(window))  # compiles
-
-        start_time = process_time()
-        metrics = policy.simulate(problem, window).metrics
-        results.append(metrics | {"cpu_us": 1e6 * (process_time() - start_time) / len(window)})
-    return results
-
-
-def mean_of(results, metric):
-    return fmean(metrics[metric] for metrics in results)
-
-
-def with_margin(results, metric):
-    margin = margin_of_error(np.array([metrics[metric] for metrics in results]))
-    return f"{mean_of(results, metric):,.1f}" + (f" ± {margin:,.1f}" if margin >= 0.05 else "")
-
-
-def accountings_table():
-    window = replay_of(find_trace("cloudphysics"))
-    free = Storage(accounting="free")
-    charged = Storage()
-    background = Storage(loop="open", accounting="background")
-    rules = ("slow_only", "lru", "s3fifo", "lru_p05", "cde", "frequency", "heat")
-
-    rows = [["policy", "free: µs", "charged: µs", "KiB to H", "background: µs", "KiB to H", "CPU µs"]]
-    for name in (*rules, "sibyl", "harmonia", "oracle_cost_aware"):
-        cells = [with_margin(simulate(name, free, window), "mean_latency_us")]
-        for problem in (charged, background):
-            results = simulate(name, problem, window)
-            cells += [with_margin(results, "mean_latency_us"), f"{mean_of(results, 'written_kib'):.1f}"]
-        rows.append([name, *cells, f"{mean_of(results, 'cpu_us'):.1f}"])
-
-    return rows, (
-        "cloudphysics (real) on H,M; all per request; CPU time with background moves, including the simulation and any "
-        "tuning; 3 seeds where a policy is random, ± is the 95% confidence interval"
-    )
 
 
 def idle_costs(trace_name, devices, agent):
@@ -192,7 +143,7 @@ def pair_table():
     )
 
 
-TABLES = {"accountings": accountings_table, "idle": idle_table, "devices": devices_table, "pair": pair_table}
+TABLES = {"idle": idle_table, "devices": devices_table, "pair": pair_table}
 
 
 def main():
