@@ -12,7 +12,6 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.statistics import Interval, mean_interval
 from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.problems.storage.episode import slow_only_latency_us
@@ -121,20 +120,21 @@ def table() -> str:
     """Return the table of the stored figures, with its footer."""
     rows = []
     for key, setting in SETTINGS.items():
-        cells = [f"{ratio(key, method, 'slow_only').mean:.2f}" for method in COLUMNS]
-        lead = Interval(*(bound - 1.0 for bound in ratio(key, "page_value", "heat")))
-        rows.append([setting.title, setting.devices, *cells, format_difference(lead, 1.0)])
+        means = [ratio(key, method, "slow_only").mean for method in COLUMNS]
+        cells = [f"{mean:.2f}" if mean >= 0.1 else f"{mean:.3f}" for mean in means]
+        over_heat = "{:.2f} [{:.2f}, {:.2f}]".format(*ratio(key, "page_value", "heat"))
+        rows.append([setting.title, setting.devices, *cells, over_heat])
 
     first_seed = stored_figures()["first_seed"]
     columns = ["untrained" if method.endswith("untrained") else method for method in COLUMNS]
     footer = (
         f"`python -m benchmarks.pages.online_agents --rerun {first_seed}`; six_disks; real data; geometric means of "
         f"the latency relative to `slow_only`, lower is better; seeds {first_seed} to {first_seed + N_SEEDS - 1}. "
-        "A column `untrained` is the agent to its left, with learning switched off. ± is the 95% confidence interval "
-        "over the disks. \\* Not significant. With the hard disk L, each trace is slowed down until that disk alone "
+        "A column `untrained` is the agent to its left, with learning switched off. In brackets is the 95% "
+        "confidence interval over the disks. With the hard disk L, each trace is slowed down until that disk alone "
         f"would be at most {MAX_DISK_LOAD:.0%} busy."
     )
-    return f"{markdown_grid(['setting', 'devices', *columns, 'page_value vs. heat'], rows)}\n\n{footer}\n"
+    return f"{markdown_grid(['setting', 'devices', *columns, 'page_value / heat'], rows)}\n\n{footer}\n"
 
 
 def main() -> None:
