@@ -1,4 +1,4 @@
-"""Every command in the README's table of papers runs, so that no founding paper's method is lost unnoticed."""
+"""Every command in the list of the papers' methods runs, so that no founding paper's method is lost unnoticed."""
 
 import re
 import shlex
@@ -8,8 +8,8 @@ import pytest
 from allocenv.cli.app import app
 from tests.support.paths import DATA, ROOT
 
-TABLE = (ROOT / "README.md").read_text("utf-8").partition("| paper |")[2].partition("\n\n")[0]
-COMMANDS = re.findall(r"`((?:train|evaluate|plan) [^`]+)`", TABLE)
+SECTION = (ROOT / "docs" / "results" / "README.md").read_text("utf-8").partition("## Running the papers")[2]
+COMMANDS = re.findall(r"`((?:train|evaluate|plan) [^`]+)`", SECTION)
 PENDING_POD = DATA / "cases" / "vm" / "kubernetes" / "01_one_move.json"
 
 SHORT_TRAINING = "--no-progress --set train.total_steps=1 --set train.n_eval_episodes=1 --set train.figures=false"
@@ -22,12 +22,12 @@ SHORTER = {
     "plan vm": "--seconds 0.5",
     "evaluate vm": "--limit 1",
     "evaluate task": "",
-    "evaluate storage": "--set max_requests=3000",
+    "evaluate storage": "--set max_requests=3000 --limit 2",
     "evaluate missions": "--limit 1 --seconds 0.05",
     "evaluate budget": "--limit 1",
     "evaluate voting-curves": "",
 }
-REAL_DATA = ("t1", "published", "cloudphysics", "dcmrta", "heteromrta", "boinf", "math")
+REAL_DATA = ("t1", "published", "six_disks", "dcmrta", "heteromrta", "boinf", "math")
 
 
 def with_marks(command):
@@ -35,7 +35,7 @@ def with_marks(command):
     return pytest.param(command, marks=[pytest.mark.data] if needs_data else [])
 
 
-def test_the_table_names_every_founding_method():
+def test_the_list_names_every_founding_method():
     methods = (
         "VMR2L",
         "Priority Matters",
@@ -48,8 +48,8 @@ def test_the_table_names_every_founding_method():
         "TTSPM",
     )
 
-    assert [method for method in methods if method not in TABLE] == []
-    assert len(COMMANDS) >= TABLE.count("\n") - 1  # at least one in each row below the header
+    assert [method for method in methods if method not in SECTION] == []
+    assert len(COMMANDS) >= SECTION.count("\n- ")  # at least one for each entry
 
 
 def test_every_evaluation_has_the_naive_baseline_and_the_best_heuristic():
@@ -61,7 +61,7 @@ def test_every_evaluation_has_the_naive_baseline_and_the_best_heuristic():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("command", map(with_marks, COMMANDS))
-def test_a_command_of_the_table_runs(command, tmp_path, monkeypatch):
+def test_a_command_of_the_list_runs(command, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     arguments = [str(PENDING_POD) if word == "FILE" else word for word in shlex.split(command)]
 

@@ -15,7 +15,7 @@ from allocenv.evaluation.files.result_files import read_results
 from allocenv.problems.registry import REGISTRY
 from allocenv.problems.storage.instances.sources import find_trace
 from benchmarks.leaderboard import run as leaderboard
-from benchmarks.pages import front_page, online_agents, papers, readme_table, recorded_systems
+from benchmarks.pages import online_agents, overviews, papers, readme_table, recorded_systems
 from benchmarks.pages.marks import ROOT, STORED, problem_pages, replace_table
 from benchmarks.pages.tables import stored_arguments, table_names, table_of
 from benchmarks.smollm import report as smollm
@@ -127,8 +127,8 @@ def test_the_tables_of_the_benchmark_are_what_the_leaderboard_gives():
 
 
 @pytest.mark.slow
-def test_the_tables_of_the_front_page_are_what_the_stored_results_give():
-    for (page, name), table in front_page.tables().items():
+def test_the_overviews_are_what_the_stored_results_give():
+    for (page, name), table in overviews.tables().items():
         assert f"<!-- {name}:start -->\n{table}<!-- {name}:end -->" in page.read_text("utf-8")
 
 

@@ -23,7 +23,7 @@ from allocenv.utils.code.provenance import provenance
 from allocenv.utils.display.plotting import to_png
 from allocenv.utils.files.io import write_atomically
 from benchmarks.leaderboard.cells import ALGORITHMS, Board, fresh_seeds, run_cell
-from benchmarks.pages import front_page
+from benchmarks.pages import overviews
 from benchmarks.pages.marks import ROOT, replace_table
 
 N_SEEDS = 5
@@ -121,7 +121,7 @@ def main() -> None:
 
     for (page, name), table in tables().items():
         replace_table(page, name, table)
-    front_page.main()
+    overviews.main()
 
     results = stored_results()
     figures = {"benchmark": results.figure(), "curves": results.curves_figure()}

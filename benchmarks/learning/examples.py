@@ -15,7 +15,7 @@ from typing import NamedTuple
 import allocenv
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.utils.files.io import write_atomically
-from benchmarks.pages import front_page
+from benchmarks.pages import overviews
 
 
 class TestSet(NamedTuple):
@@ -60,8 +60,8 @@ def main() -> None:
         sys.exit(__doc__)
 
     rows = [measure(test_set, Path(folder)) for test_set, folder in zip(TEST_SETS, sys.argv[1:], strict=True)]
-    write_atomically(front_page.EXAMPLES_FILE, json.dumps(rows, indent=1) + "\n")
-    front_page.main()
+    write_atomically(overviews.EXAMPLES_FILE, json.dumps(rows, indent=1) + "\n")
+    overviews.main()
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Write the README's table of results, and its longer form on the first page of results.
+"""Write the README's results, and their longer form on the first page of results.
 
 python -m benchmarks.pages.readme_table                      # write them from the stored figures
 python -m benchmarks.pages.readme_table FOLDER [PROBLEM...]  # first train and evaluate, for over an hour
@@ -23,10 +23,10 @@ from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.code.provenance import provenance
 from allocenv.utils.files.io import write_atomically
 from benchmarks.leaderboard.cells import fresh_seeds
-from benchmarks.pages.front_page import RESULTS_PAGE
 from benchmarks.pages.marks import ROOT, STORED, replace_table
-from benchmarks.pages.recorded_systems import agents_difference
 
+README = ROOT / "README.md"
+RESULTS_PAGE = ROOT / "docs" / "results" / "README.md"
 FIGURES_FILE = STORED / "readme.json"
 N_SEEDS = {"two_stage": 5, "maskable_ppo": 3}
 AGENTS = (*N_SEEDS, kinds.PRETRAINED)
@@ -34,19 +34,18 @@ MAX_TIE = 0.01  # a difference is a tie only if its interval rules out this shar
 
 
 class ShownProblem(NamedTuple):
-    """A row of the tables."""
+    """A column of the tables."""
 
     title: str
     objective: str
     decimals: int
-    recorded_system: str  # a table of `recorded_systems`
 
 
 PROBLEMS = {
-    "vm": ShownProblem("VM rescheduling", "fragment rate", 3, "google-chunks"),
-    "storage": ShownProblem("Hybrid storage", "relative latency", 2, "hosting-placement"),
-    "task": ShownProblem("Task allocation", "net value", 1, "san-francisco"),
-    "budget": ShownProblem("Reasoning budget", "value per 100 rollouts", 2, "smollm"),
+    "vm": ShownProblem("VM rescheduling", "fragment rate", 3),
+    "storage": ShownProblem("Hybrid storage", "relative latency", 2),
+    "task": ShownProblem("Task allocation", "net value", 1),
+    "budget": ShownProblem("Reasoning budget", "value per 100 rollouts", 2),
 }
 
 
@@ -80,7 +79,11 @@ def measure(problem: str, folder: Path, processes: int | None) -> dict[str, Any]
 def tables() -> dict[tuple[Path, str], str]:
     """Return each table by its page and the name of its marks."""
     stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))
-    return {(ROOT / "README.md", "results"): _short_table(stored), (RESULTS_PAGE, "defaults"): _long_table(stored)}
+    return {
+        (README, "results"): _short_table(stored),
+        (README, "recorded"): _recorded_paragraph(),
+        (RESULTS_PAGE, "defaults"): _long_table(stored),
+    }
 
 
 def difference_or_tie(difference: Interval, heuristic_cost: float) -> str:
@@ -91,21 +94,34 @@ def difference_or_tie(difference: Interval, heuristic_cost: float) -> str:
 
 
 def _short_table(stored: dict[str, Any]) -> str:
-    headers = ["problem", "simulated: vs. naive", "simulated: vs. best heuristic", "recorded: vs. best heuristic"]
-
-    rows = []
+    headers = [""]
+    titles = ["naive baseline", "best heuristic", "SB3's MaskablePPO", "two-stage agent", "its lead over the heuristic"]
+    columns = [titles]
     for problem, shown in PROBLEMS.items():
         figures = stored[problem]
-        naive_cost = _cost(figures, figures["naive"])
-        rows.append(
-            [
-                shown.title,
-                format_difference(_cost(figures, "two_stage") - naive_cost, naive_cost),
-                difference_or_tie(*_difference(figures, "two_stage")),
-                difference_or_tie(*agents_difference(shown.recorded_system)),
-            ]
-        )
-    return f"{markdown_grid(headers, rows)}\n"
+        headers.append(f"{shown.title}: {shown.objective} {_label(figures).arrow}")
+
+        methods = (figures["naive"], figures["heuristic"], "maskable_ppo", "two_stage")
+        means = [format_number(fmean(figures["objectives"][method]), shown.decimals) for method in methods]
+        columns.append([*means, difference_or_tie(*_difference(figures, "two_stage"))])
+    return f"{markdown_grid(headers, list(zip(*columns, strict=True)))}\n"
+
+
+def _recorded_paragraph() -> str:
+    """Return the paragraph on how the pretrained agents do on the recorded systems."""
+    clusters, calls, disks, language_model = (
+        difference_or_tie(*agents_difference(name))
+        for name in ("google-chunks", "san-francisco", "hosting-placement", "smollm")
+    )
+    assert calls == "tie"
+    assert disks.endswith(NOT_SIGNIFICANT)
+
+    return (
+        f"**[Recorded systems](docs/results/recorded_systems.md).** Our pretrained agents are {clusters} than the best "
+        f"heuristic on Google's clusters, and tie on emergency calls. They are {disks.removesuffix(NOT_SIGNIFICANT)} on "
+        f"three disks, which are too few to be sure, and {language_model} in training a small language model. The "
+        "budget's objective is only a proxy for what such a model learns.\n"
+    )
 
 
 def _long_table(stored: dict[str, Any]) -> str:

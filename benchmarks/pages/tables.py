@@ -18,7 +18,7 @@ from dataclasses import replace
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.tables.text import interval_units, legend, markdown_table
 from allocenv.utils.display.escaping import markdown_text
-from benchmarks.pages import front_page
+from benchmarks.pages import overviews
 from benchmarks.pages.marks import ROOT, STORED, page_of, replace_table
 
 
@@ -65,7 +65,7 @@ def main() -> None:
         replace_table(page, name, table_of(name))
         print(f"Written: {name} in {page.relative_to(ROOT)}")
 
-    front_page.main()
+    overviews.main()
 
 
 if __name__ == "__main__":

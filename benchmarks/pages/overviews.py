@@ -1,6 +1,6 @@
-"""Write the tables of the first page of results, from stored results. It measures nothing.
+"""Write the tables that sum up several evaluations, from stored results. It measures nothing.
 
-python -m benchmarks.pages.front_page
+python -m benchmarks.pages.overviews
 """
 
 import json
@@ -13,14 +13,13 @@ from allocenv.evaluation.analysis.summary import summarize
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.suite.files import leaderboard_records
 from allocenv.evaluation.suite.scoring.results import BenchmarkResults
-from allocenv.evaluation.suite.scoring.tables import NO_VALUE, objectives_grid, ranking_grid
-from allocenv.evaluation.suite.task import REAL
+from allocenv.evaluation.suite.scoring.tables import NO_VALUE, objectives_grid
 from allocenv.evaluation.suite.tasks import TASKS
 from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.problems.registry import make_problem
 from benchmarks.pages.marks import ROOT, STORED, replace_table
 
-RESULTS_PAGE = ROOT / "docs" / "results" / "README.md"
+PAGES = ROOT / "docs" / "results"
 EXAMPLES_FILE = STORED / "examples.json"  # written by `benchmarks.learning.examples`
 
 
@@ -52,15 +51,14 @@ def tables() -> dict[tuple[Path, str], str]:
     results = BenchmarkResults(TASKS, leaderboard_records(TASKS))
 
     grids = {
-        "objectives": _objectives_grid(results),
-        "outside_data": (
+        (PAGES / "leaderboard.md", "objectives"): _objectives_grid(results),
+        (PAGES / "other_settings.md", "outside_data"): (
             ["data", "objective", "naive", "heuristic", "our agent", "search", "agent vs. heuristic"],
             [_outside_row(data) for data in OUTSIDE_DATA],
         ),
-        "ranking": (["algorithm", "synthetic data", "public data"], _ranking_rows(results)),
-        "examples": _examples_grid(),
+        (PAGES / "classical.md", "examples"): _examples_grid(),
     }
-    return {(RESULTS_PAGE, name): markdown_grid(*grid) + "\n" for name, grid in grids.items()}
+    return {place: markdown_grid(*grid) + "\n" for place, grid in grids.items()}
 
 
 def _objectives_grid(results: BenchmarkResults) -> tuple[list[str], list[list[str]]]:
@@ -93,11 +91,6 @@ def _outside_row(data: OutsideData) -> list[str]:
     ]
     difference = format_difference(summaries[data.agent].difference, summaries[data.handwritten].objective.mean)
     return [data.title, _label(label), *cells, difference]
-
-
-def _ranking_rows(results: BenchmarkResults) -> list[list[str]]:
-    outside_means = {name: mean for name, _, mean, *_ in ranking_grid(results, REAL).rows}
-    return [[name, mean, outside_means[name]] for name, _, mean, *_ in ranking_grid(results).rows]
 
 
 def _examples_grid() -> tuple[list[str], list[list[str]]]:
