@@ -54,7 +54,7 @@ class Mixing(nn.Module):
         return (hidden * self.out.weight[0].abs()).sum(-1) + self.out.bias[0]
 
 
-class PreassignNetwork(nn.Module):
+class SacNetwork(nn.Module):
     """Actors and critics of both stages, and the target network of stage two's critic."""
 
     def __init__(self, n_features: int, width: int) -> None:
