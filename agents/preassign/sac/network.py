@@ -3,11 +3,18 @@
 Shapes: B rounds, M entities, T tasks, F input features, D width.
 """
 
+from collections.abc import Sequence
+
+import numpy as np
 import torch
 from torch import Tensor, nn
 
+from allocenv.agents.preassign.actor import PreassignNetwork
+from allocenv.agents.preassign.observation import Dispatches
+from allocenv.agents.preassign.sac.teams import Teams, assign_candidates, select_teams
 from allocenv.agents.two_stage.compiled.kernels import FORBIDDEN
 from allocenv.agents.two_stage.network import mlp
+from allocenv.core import BoolArray, LongArray
 
 
 class Attention(nn.Module):
@@ -54,8 +61,10 @@ class Mixing(nn.Module):
         return (hidden * self.out.weight[0].abs()).sum(-1) + self.out.bias[0]
 
 
-class SacNetwork(nn.Module):
+class SacNetwork(PreassignNetwork):
     """Actors and critics of both stages, and the target network of stage two's critic."""
+
+    waits = False
 
     def __init__(self, n_features: int, width: int) -> None:
         super().__init__()
@@ -69,6 +78,20 @@ class SacNetwork(nn.Module):
         self.select_value = Attention(n_features, width, scale)
         self.select_target = Attention(n_features, width, scale)
         self.select_target.load_state_dict(self.select_value.state_dict())
+
+    @torch.inference_mode()
+    def decide(self, rounds: Dispatches, is_greedy: BoolArray, seeds: Sequence[int]) -> LongArray:
+        assignments = []
+        for index, seed in enumerate(seeds):
+            attempts = rounds.take(np.full(len(is_greedy), index))
+            _, teams = self.attempt(attempts, torch.from_numpy(is_greedy), torch.Generator().manual_seed(seed))
+            assignments.append(teams.assignment[teams.net.argmax()].numpy())
+        return np.stack(assignments)
+
+    def attempt(self, rounds: Dispatches, greedy: Tensor, generator: torch.Generator) -> tuple[Tensor, Teams]:
+        """Run both stages once on each round. Return the results of `assign_candidates` and `select_teams`."""
+        choice = assign_candidates(self.assign_logits, rounds, greedy, generator)
+        return choice, select_teams(self.select_logits, rounds, choice, greedy, generator)
 
     def assign_logits(self, entities: Tensor, tasks: Tensor, fits: Tensor) -> Tensor:
         """Return stage-one logits [B, M, T]: the task that each entity becomes a candidate for, under the mask."""
