@@ -4,9 +4,11 @@
 2. Their inputs relate each entity to the team that it would join (`inputs.py`).
 3. A profitable team waits unless its net value exceeds a learned price (`waiting.py`).
 
+In addition, the raw inputs are standardised, and a team drops the members that it can spare.
+
 `network.py` decides a round with the stages of `stages.py`, whose single choices are in `choices.py`.
 
-Shapes: B episodes or rounds, M entities, T tasks, K abilities, P terms of the price.
+Shapes: B episodes or rounds, P terms of the price.
 """
 
 from dataclasses import dataclass
@@ -20,7 +22,7 @@ from stable_baselines3.common.logger import Logger
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Coefficient, Size, Threshold
 from allocenv.agents.preassign.base import PreassignAgent
-from allocenv.agents.preassign.observation import AMOUNT_TOLERANCE, AMOUNTS, Dispatches, RawObservation
+from allocenv.agents.preassign.observation import NO_TASK, Dispatches, RawObservation
 from allocenv.agents.preassign.reinforce.choices import GREEDY
 from allocenv.agents.preassign.reinforce.learner import Learner
 from allocenv.agents.preassign.reinforce.network import N_STAGES, ReinforceNetwork
@@ -84,6 +86,12 @@ class ReinforceAgent(PreassignAgent):
             expected = "an even number, since preassign plays each instance twice"
             raise ConfigError("config", "train.n_envs", self.batch.n, expected)
 
+    def standardise_features(self) -> None:
+        self.batch.reset(self.config.seed)
+        rows, rounds = RawObservation(as_dict(self.batch.observe())).pending_rounds(np.arange(self.batch.n))
+        if len(rows):
+            self.network.standardise(rounds)
+
     def run_iteration(self) -> None:
         """Play a batch of episodes, from which the price learns. Then train both stages on their rounds."""
         rng = np.random.default_rng(self.iteration_seed)
@@ -127,7 +135,7 @@ class ReinforceAgent(PreassignAgent):
                 attempt = self.network.attempt(
                     rounds, prices[rows], np.full((N_STAGES, *rounds.fits.shape[:2]), GREEDY)
                 )
-                self._send_teams(rows, rounds, attempt.assignment)
+                self._send_teams(rows, attempt.assignment)
                 played_rounds.append(rounds)
                 terms.append(attempt.price_terms)
 
@@ -136,17 +144,11 @@ class ReinforceAgent(PreassignAgent):
             obs = RawObservation(as_dict(batch.observe()))
         return played_rounds, terms
 
-    def _send_teams(self, rows: LongArray, rounds: Dispatches, assignment: LongArray) -> None:
+    def _send_teams(self, rows: LongArray, assignment: LongArray) -> None:
         """Take the actions that `TeamPlans` would, but without an observation for each, which is far faster."""
-        indices, tasks = np.nonzero((assignment[..., None] == np.arange(rounds.tasks.shape[1])).any(axis=1))
-        abilities = rounds.entities[indices, :, AMOUNTS] * (assignment[indices] == tasks[:, None])[..., None]
-
-        # The members join in the order of their indices, and the environment refuses one that is no longer needed.
-        lacking = rounds.tasks[indices, tasks, None, AMOUNTS] - (abilities.cumsum(axis=1) - abilities)  # [teams, M, K]
-        teams, entities = np.nonzero(((abilities > 0) & (lacking >= AMOUNT_TOLERANCE)).any(axis=2))
-
+        indices, entities = np.nonzero(assignment != NO_TASK)
         actions = np.zeros((self.batch.n, 2), np.int32)
-        for row, entity, task in np.column_stack([rows[indices[teams]], entities, tasks[teams]]).tolist():
+        for row, entity, task in np.column_stack([rows[indices], entities, assignment[indices, entities]]).tolist():
             actions[row] = entity, task
             self.problem.step(self.batch.state, actions, self.batch.outcome, row, row + 1)
         self.n_decisions += len(entities)

@@ -41,6 +41,12 @@ class ReinforceNetwork(PreassignNetwork):
         self.select = Attention(n_features, width)
         self.register_buffer("price", torch.zeros(N_PRICE_TERMS))
 
+    def standardise(self, rounds: Dispatches) -> None:
+        """Measure the raw features of the entities and tasks that take part in these rounds."""
+        for stage in (self.assign, self.select):
+            stage.key.measure(rounds.entities[rounds.fits.any(axis=2)])
+            stage.hidden.measure(rounds.tasks[rounds.fits.any(axis=1)])
+
     def decide(self, rounds: Dispatches, is_greedy: BoolArray, seeds: Sequence[int]) -> LongArray:
         n_rounds, n_entities, _ = rounds.fits.shape
         n_tries = len(is_greedy)

@@ -17,6 +17,8 @@ from allocenv.agents.preassign.reinforce.choices import OPTIONS, ChoiceLog, add_
 from allocenv.core import Array, BoolArray, FloatArray, LongArray
 from allocenv.jit import by_address, kernel
 
+NO_ENTITY = -1
+
 
 @by_address
 class Teams(NamedTuple):
@@ -24,6 +26,7 @@ class Teams(NamedTuple):
 
     task_of: LongArray  # [B, M]  the task whose team the entity is in, or NO_TASK
     lacking: FloatArray  # [B, T, K]  the need that the team does not cover
+    excess: FloatArray  # [B, T, K]  its abilities beyond the need
     net: FloatArray  # [B, T]  value minus cost
     arrival: FloatArray  # [B, T]  the longest travel time of a member
     is_complete: BoolArray  # [B, T]
@@ -46,18 +49,23 @@ def assign_candidates(
 def select_teams(
     attention: Attention, rounds: Dispatches, candidate_for: LongArray, uniforms: Array, for_learning: bool = False
 ) -> tuple[Teams, ChoiceLog]:
-    """Run stage two: each task whose candidates can cover its need draws members from them until they do."""
+    """Run stage two: each task whose candidates can cover its need draws members from them until they do.
+
+    Later members may make an earlier one superfluous. The team then drops it, as the genetic algorithm's teams do.
+    """
     n_rounds, n_entities, n_tasks = rounds.fits.shape
+    is_candidate = candidate_for[..., None] == np.arange(n_tasks)  # [B, M, T]
+    abilities = _total_abilities(rounds, is_candidate)
+
     teams = Teams(
         task_of=np.full((n_rounds, n_entities), NO_TASK),
         lacking=rounds.tasks[..., AMOUNTS].copy(),
+        excess=np.zeros_like(abilities),
         net=rounds.tasks[..., 0].copy(),
         arrival=np.zeros((n_rounds, n_tasks), np.float32),
         is_complete=np.zeros((n_rounds, n_tasks), np.bool_),
     )
 
-    is_candidate = candidate_for[..., None] == np.arange(n_tasks)  # [B, M, T]
-    abilities = _total_abilities(rounds, is_candidate)
     can_cover = (teams.lacking - abilities < AMOUNT_TOLERANCE).all(axis=2)
     supply = abilities.sum(axis=2) * can_cover
 
@@ -142,6 +150,9 @@ def _select(
                 _add_member(rounds, teams, row, log.entity_of[option], task)
                 n_draws += 1
 
+            if teams.is_complete[row, task]:
+                _drop_spare_members(rounds, teams, row, task)
+
 
 @kernel
 def _has_useful_candidate(rounds: Dispatches, candidate_for: LongArray, teams: Teams, row: int, task: int) -> bool:
@@ -175,7 +186,38 @@ def _add_member(rounds: Dispatches, teams: Teams, row: int, entity: int, task: i
     for k in range(teams.lacking.shape[2]):
         rest = teams.lacking[row, task, k] - rounds.entities[row, entity, 1 + k]
         if rest < AMOUNT_TOLERANCE:
+            teams.excess[row, task, k] -= rest
             teams.lacking[row, task, k] = 0.0
         else:
             teams.lacking[row, task, k] = rest
             teams.is_complete[row, task] = False
+
+
+@kernel
+def _drop_spare_members(rounds: Dispatches, teams: Teams, row: int, task: int) -> None:
+    """Drop the members that the team can do without, the most expensive first."""
+    spare = _most_expensive_spare(rounds, teams, row, task)
+    while spare != NO_ENTITY:
+        teams.task_of[row, spare] = NO_TASK
+        teams.net[row, task] += rounds.cost[row, spare, task]
+        for k in range(teams.excess.shape[2]):
+            teams.excess[row, task, k] -= rounds.entities[row, spare, 1 + k]
+        spare = _most_expensive_spare(rounds, teams, row, task)
+
+    teams.arrival[row, task] = 0.0
+    for entity in range(teams.task_of.shape[1]):
+        if teams.task_of[row, entity] == task:
+            teams.arrival[row, task] = max(teams.arrival[row, task], rounds.travel[row, entity, task])
+
+
+@kernel
+def _most_expensive_spare(rounds: Dispatches, teams: Teams, row: int, task: int) -> int:
+    spare = NO_ENTITY
+    for entity in range(teams.task_of.shape[1]):
+        is_spare = teams.task_of[row, entity] == task
+        for k in range(teams.excess.shape[2]):
+            is_spare = is_spare and rounds.entities[row, entity, 1 + k] < teams.excess[row, task, k] + AMOUNT_TOLERANCE
+
+        if is_spare and (spare == NO_ENTITY or rounds.cost[row, entity, task] > rounds.cost[row, spare, task]):
+            spare = entity
+    return spare

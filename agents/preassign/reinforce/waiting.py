@@ -23,6 +23,7 @@ def price_terms(rounds: Dispatches, teams: Teams) -> Array:
     size = rounds.tasks[..., AMOUNTS].mean(axis=2)
     value = rounds.tasks[..., 0]
     travel = 10 * teams.arrival  # of the order of 1, like the others
+    n_open = np.maximum(np.count_nonzero(size, axis=1, keepdims=True), 1)
     terms = [
         np.ones_like(size),
         value - size,
@@ -33,7 +34,7 @@ def price_terms(rounds: Dispatches, teams: Teams) -> Array:
         size * rounds.time_left,
         size * rounds.time_left**2,
         size * rounds.free_share[:, None],
-        size * rounds.open_share[:, None],
+        size * (1 - 1 / n_open),  # other tasks compete for the entities
     ]
 
     fade = np.clip((rounds.time_left - teams.arrival) / LAST_CHANCE, 0, 1)
