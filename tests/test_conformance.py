@@ -41,6 +41,8 @@ OTHER_SETTINGS = {
     "storage/saving": {"reward": "saving"},
     "task/preassign": {"action": "entity"},
     "task/preassign_almighty": {"preset": "almighty", "action": "entity"},
+    "task/preassign_sac": {"action": "entity"},
+    "task/preassign_sac_almighty": {"preset": "almighty", "action": "entity"},
     "vm/plain": {"observation": "plain"},
     "vm/vmr2l_plain": {"observation": "plain"},
 }

@@ -19,6 +19,7 @@ SHORTER = {
     "train vm/vmr2l": f"{SHORT_TRAINING} --set params.n_pms=10",
     "train vm/vmr2l_plain": f"{SHORT_TRAINING} --set params.n_pms=10",
     "train task/preassign": f"{SHORT_TRAINING} --set train.n_envs=2",
+    "train task/preassign_sac": f"{SHORT_TRAINING} --set train.n_envs=2",
     "plan vm": "--seconds 0.5",
     "evaluate vm": "--limit 1",
     "evaluate task": "",

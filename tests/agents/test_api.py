@@ -1,5 +1,6 @@
 """Training, loading and evaluating through the public API."""
 
+import json
 import pickle
 from dataclasses import replace
 from pathlib import Path
@@ -152,6 +153,16 @@ def test_a_run_its_checkpoint_its_export_and_its_pickle_are_the_same_agent(tiny,
 
     assert results.params == {"n_pms": "3", "max_moves": "4"}
     assert all(objectives(results, name) == objectives(results, "run") for name in agents)
+
+
+@pytest.mark.slow
+def test_an_export_requires_the_preset_in_effect_if_its_config_names_none(tmp_path):
+    overrides = SMALL_PARAMS["task"] | {"train.total_steps": 2, "train.n_envs": 2, "train.n_eval_episodes": 1}
+    run = allocenv.train("task/preassign", overrides=overrides, out=tmp_path, progress=False)
+
+    file = export_run(Path(run), "best", "exported", tmp_path, only=["preset"])
+
+    assert json.loads(file.with_suffix(".json").read_text())["offer"]["params"] == {"preset": "rbf"}
 
 
 @pytest.mark.slow

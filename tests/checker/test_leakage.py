@@ -201,7 +201,7 @@ def test_no_built_in_baseline_reads_the_future(name, params, are_slow):
 
 
 HIDDEN_FUTURES = ("storage", "task", "budget", "voting")
-OWN_PROBLEMS = {"preassign": "task", "sibyl": "storage", "harmonia": "storage"}
+OWN_PROBLEMS = {"preassign": "task", "preassign_sac": "task", "sibyl": "storage", "harmonia": "storage"}
 
 
 def new_agent(config_name, agent_class=TrainedAgent, **overrides):

@@ -198,6 +198,7 @@ def test_without_a_limit_large_instances_are_drawn_only_as_far_as_they_fit(monke
     [
         ("task", {"action": "entity"}, "two_stage", 1.0, "task/members"),
         ("task", {"action": "entity"}, "preassign", 1.0, None),
+        ("task", {"action": "entity"}, "preassign_sac", 1.0, None),
         ("task/members", {}, "two_stage", 1.0, None),
         ("storage", {"reward": "saving"}, "two_stage", 0.0, "storage/saving"),
         ("storage", {"reward": "saving"}, "two_stage", 0.99, None),

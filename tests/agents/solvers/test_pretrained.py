@@ -80,8 +80,10 @@ def test_weights_for_another_preset_are_not_available():
         "members",
         "preassign",
         "preassign_sampled",
+        "preassign_sac",
+        "preassign_sac_sampled",
     }
-    assert pretrained_solvers(TaskAllocation("material")).keys().isdisjoint({"preassign", "preassign_sampled"})
+    assert not any(name.startswith("preassign") for name in pretrained_solvers(TaskAllocation("material")))
 
 
 def test_weights_for_other_features_are_not_available(monkeypatch):

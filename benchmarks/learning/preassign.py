@@ -1,0 +1,260 @@
+"""Train the pre-assign agent and its ablations, and print the tables of docs/results/task.md.
+
+    python -m benchmarks.learning.preassign FOLDER [TABLE...]
+
+The runs are kept in FOLDER, and finished ones are reused. All tables together take about half an hour on one core.
+The results of `round_genetic` are read from benchmarks/results/task-members.
+"""
+
+import argparse
+from collections.abc import Mapping, Sequence
+from itertools import islice
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+import allocenv
+from allocenv.agents.base import build_for_acting
+from allocenv.agents.config import RunConfig
+from allocenv.agents.loading.trained import TrainedAgent
+from allocenv.agents.preassign.observation import NO_TASK, Dispatches
+from allocenv.agents.preassign.reinforce.agent import ReinforceAgent
+from allocenv.agents.preassign.reinforce.choices import ChoiceLog
+from allocenv.agents.preassign.reinforce.network import Attempt, ReinforceNetwork
+from allocenv.core import Array, BoolArray, IntArray, LongArray
+from allocenv.core.batch import Batch
+from allocenv.core.reporting.differences import format_difference
+from allocenv.core.reporting.statistics import difference_interval, mean_interval
+from allocenv.core.solving.rollout import rollout
+from allocenv.evaluation.files.result_files import read_results
+from allocenv.evaluation.results import Results
+from allocenv.evaluation.tables.text import markdown_grid
+from allocenv.problems.task.problem import TaskAllocation
+from allocenv.problems.task.solvers.genetic import GeneticPolicy
+from allocenv.problems.task.solvers.rounds import NO_SITUATION, Rounds, RoundTracker
+from allocenv.problems.task.state import CLOSED
+from benchmarks.pages.marks import STORED
+
+MODULE = "benchmarks.learning.preassign"
+SEEDS = (46469, 46470, 46471)  # counted up from 0xb585, the start of the hash of the commit that fixed the recipe
+N_INSTANCES = 40
+FLEET_SIZES = (30, 60, 100, 200)
+N_FLEET_INSTANCES = 32
+
+MARGIN = 0.15  # the best of four from 0 to 0.35, on eight validation instances
+FADE_START = 0.6  # fractions of the horizon between which the margin falls to zero
+FADE_END = 0.9
+
+Table = tuple[list[str], list[list[str]]]
+
+
+# The paper's ablations of stage one
+
+
+def _nth_true(mask: BoolArray, uniforms: Array) -> LongArray:
+    """Return the index of a true entry of the last axis, drawn by `uniforms`. A negative one takes the first."""
+    ranks = np.floor(np.maximum(uniforms, 0) * mask.sum(axis=-1))
+    return np.asarray((mask.cumsum(axis=-1) > ranks[..., None]).argmax(axis=-1))
+
+
+class RandomStageOne(ReinforceNetwork):
+    """Each entity becomes a candidate for a random task that it fits."""
+
+    def __init__(self, n_features: int, width: int) -> None:
+        super().__init__(n_features, width)
+        self.rng = np.random.default_rng(0)
+
+    def assign_candidates(
+        self, rounds: Dispatches, uniforms: Array, for_learning: bool = False
+    ) -> tuple[LongArray, ChoiceLog]:
+        tasks = _nth_true(rounds.fits, self.rng.random(uniforms.shape))
+        return np.where(rounds.fits.any(axis=2), tasks, NO_TASK), ChoiceLog.allocate(rounds, 0, 0)
+
+
+class NoStageOne(ReinforceNetwork):
+    """The tasks select their teams in turn, each among all entities that are still free."""
+
+    def assign_candidates(
+        self, rounds: Dispatches, uniforms: Array, for_learning: bool = False
+    ) -> tuple[LongArray, ChoiceLog]:
+        """Give all entities to one task: to the first in play, and to a random one for learning."""
+        task = _nth_true(rounds.fits.any(axis=1), uniforms[:, 0])
+        fits = rounds.fits[np.arange(len(task)), :, task]
+        return np.where(fits, task[:, None], NO_TASK), ChoiceLog.allocate(rounds, 0, 0)
+
+    def attempt(self, rounds: Dispatches, price: Array, uniforms: Array) -> Attempt:
+        n_tasks = rounds.fits.shape[2]
+        assignment = np.full(rounds.fits.shape[:2], NO_TASK)
+
+        turns = []
+        for task in range(n_tasks):
+            fits = rounds.fits & (assignment == NO_TASK)[..., None] & (np.arange(n_tasks) == task)
+            turns.append(super().attempt(rounds._replace(fits=fits), price, uniforms))
+            assignment = np.maximum(assignment, turns[-1].assignment)
+
+        surplus = np.sum([turn.surplus for turn in turns], axis=0)
+        return Attempt(assignment, surplus, np.concatenate([turn.price_terms for turn in turns]))
+
+
+class RandomStageOneAgent(ReinforceAgent):
+    network_class = RandomStageOne
+
+
+class NoStageOneAgent(ReinforceAgent):
+    network_class = NoStageOne
+
+
+#: The overrides of each variant's config.
+ABLATIONS: dict[str, dict[str, Any]] = {
+    "preassign": {},
+    "without stage one": {"agent": f"{MODULE}:NoStageOneAgent"},
+    "with a random stage one": {"agent": f"{MODULE}:RandomStageOneAgent"},
+    "without waiting": {"agent_params.price_noise": 0.0},
+}
+
+
+# A genetic algorithm that may wait
+
+
+class _MarginTracker(RoundTracker):
+    """Shows each task with a lower value, so that a team leaves only if it keeps a margin."""
+
+    def pending_rounds(self) -> tuple[LongArray, Rounds]:
+        state = self.batch.state.model
+        fade = np.clip((FADE_END - state.now / state.horizon) / (FADE_END - FADE_START), 0, 1)
+
+        # With no team under way, only the falling margin can change a decision.
+        is_stuck = ~(state.phase == CLOSED).any(axis=1)
+        self._last_situation[is_stuck & (fade < 1)] = NO_SITUATION
+
+        rows, rounds = super().pending_rounds()
+        return rows, rounds._replace(value=rounds.value * (1 - MARGIN * fade[rows, None]))
+
+
+class GeneticWithMargin(GeneticPolicy):
+    def __call__(self, batch: Batch[TaskAllocation]) -> IntArray:
+        if self._tracker is None or self._tracker.batch is not batch:
+            self._tracker = _MarginTracker(batch)
+        return super().__call__(batch)
+
+
+def genetic_with_margin() -> Array:
+    """Return its net value on each test instance."""
+    problem = TaskAllocation(action="entity")
+    instances = [instance for _, instance in islice(problem.instance_set("test"), N_INSTANCES)]
+    episodes = rollout(problem, instances, GeneticWithMargin(np.random.default_rng(0)))
+    return np.array([-episode.cost for episode in episodes])
+
+
+# Training and evaluation
+
+
+def trained(folder: Path, config: str, variant: str, seed: int) -> Path:
+    """Return the run of a variant, after training it if necessary."""
+    out = folder / variant.replace(" ", "_")
+    return Path(allocenv.train(f"task/{config}", seed=seed, overrides=ABLATIONS[variant], out=out))
+
+
+def untrained() -> TrainedAgent:
+    config = RunConfig.load("task/preassign", {"seed": SEEDS[0]})
+    return TrainedAgent(config, build_for_acting(config, config.make_problem()).weights(), "untrained")
+
+
+def net_values(results: Results) -> dict[str, Array]:
+    """Return each method's net value on each instance."""
+    methods = dict.fromkeys(row.method for row in results.rows)
+    return {name: np.array([-row.objective for row in results.rows if row.method == name]) for name in methods}
+
+
+def evaluate(agents: Mapping[str, object], against: Sequence[str] = (), **options: Any) -> dict[str, Array]:
+    return net_values(allocenv.evaluate("task", agents or None, against=against, action="entity", **options))
+
+
+def stored_genetic() -> Array:
+    return net_values(read_results(STORED / "task-members"))["round_genetic"]
+
+
+def mean_text(values: Array) -> str:
+    interval = mean_interval(values)
+    return f"{interval.mean:.1f} ± {interval.margin:.1f}"
+
+
+def difference_text(values: Array, reference: Array) -> str:
+    if values is reference:
+        return ""
+    return format_difference(difference_interval(reference - values), -float(reference.mean()))
+
+
+# Tables
+
+
+def methods_table(folder: Path) -> Table:
+    baselines = ["preassign", "tuned_patience", "greedy", "preassign_sac"]
+    earned = evaluate({"preassign, untrained": untrained()}, baselines, limit=N_INSTANCES)
+    genetic = earned["round_genetic"] = stored_genetic()
+    waiting = earned["round_genetic with a margin"] = genetic_with_margin()
+
+    rows = [
+        [name, mean_text(values), difference_text(values, genetic), difference_text(values, waiting)]
+        for name, values in sorted(earned.items(), key=lambda item: -item[1].mean())
+    ]
+    return ["method", "net value", "vs. round_genetic", "vs. the same with a margin"], rows
+
+
+def seeds_table(folder: Path) -> Table:
+    runs = {str(seed): trained(folder, "preassign", "preassign", seed) for seed in SEEDS}
+    on_test = evaluate(runs)
+    on_published = evaluate(runs, instances="published", mode="paper")
+
+    rows = []
+    for seed in runs:
+        lead = difference_text(on_test[seed][:N_INSTANCES], stored_genetic())
+        rows.append([seed, mean_text(on_test[seed]), lead, f"{on_published[seed].mean():.1f}"])
+    return ["seed", "200 test instances", "the first 40, vs. round_genetic", "the published instance"], rows
+
+
+def sizes_table(folder: Path) -> Table:
+    methods = ["greedy", "tuned_patience", "preassign"]
+
+    rows = []
+    for n_entities in FLEET_SIZES:
+        earned = evaluate({}, methods, limit=N_FLEET_INSTANCES, n_entities=n_entities)
+        lead = difference_text(earned["preassign"], earned["tuned_patience"])
+        rows.append([str(n_entities), *(f"{earned[name].mean():.1f}" for name in methods), lead])
+    return ["entities", *methods, "preassign vs. tuned_patience"], rows
+
+
+def ablations_table(folder: Path) -> Table:
+    runs = {variant: trained(folder, "preassign", variant, SEEDS[0]) for variant in ABLATIONS}
+    earned = evaluate(runs, limit=N_INSTANCES)
+
+    rows = []
+    for variant, values in earned.items():
+        almighty_runs = {str(seed): trained(folder, "preassign_almighty", variant, seed) for seed in SEEDS}
+        on_almighty = evaluate(almighty_runs, limit=1, preset="almighty")
+        optima = ", ".join(f"{net_value.mean():.0f}" for net_value in on_almighty.values())
+
+        differences = [difference_text(values, reference) for reference in (earned["preassign"], stored_genetic())]
+        rows.append([variant, f"{values.mean():.1f}", *differences, optima])
+    return ["variant", "rbf", "vs. preassign", "vs. round_genetic", "almighty"], rows
+
+
+TABLES = {"methods": methods_table, "seeds": seeds_table, "sizes": sizes_table, "ablations": ablations_table}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("folder", type=Path, metavar="FOLDER", help="the folder for the runs")
+    parser.add_argument("tables", nargs="*", metavar="TABLE", help=f"any of {', '.join(TABLES)} (default: all)")
+    arguments = parser.parse_args()
+
+    for name in arguments.tables:
+        if name not in TABLES:
+            parser.error(f"expected a table among {', '.join(TABLES)}; got {name!r}")
+    for name in arguments.tables or TABLES:
+        print(f"{markdown_grid(*TABLES[name](arguments.folder))}\n", flush=True)
+
+
+if __name__ == "__main__":
+    main()
