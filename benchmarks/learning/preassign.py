@@ -2,7 +2,7 @@
 
     python -m benchmarks.learning.preassign FOLDER [TABLE...]
 
-The runs are kept in FOLDER, and finished ones are reused. All tables together take about half an hour on one core.
+The runs are kept in FOLDER, and finished ones are reused. All tables together take about a quarter of an hour on one core.
 The results of `round_genetic` are read from benchmarks/results/task-members.
 """
 
@@ -41,7 +41,9 @@ SEEDS = (46469, 46470, 46471)  # counted up from 0xb585, the start of the hash o
 N_INSTANCES = 40
 FLEET_SIZES = (30, 60, 100, 200)
 N_FLEET_INSTANCES = 32
+ABLATION_EPISODES = 512  # a third of the usual training
 
+N_MARGIN_INSTANCES = 20  # each takes several seconds
 MARGIN = 0.15  # the best of four from 0 to 0.35, on eight validation instances
 FADE_START = 0.6  # fractions of the horizon between which the margin falls to zero
 FADE_END = 0.9
@@ -140,9 +142,9 @@ class GeneticWithMargin(GeneticPolicy):
 
 
 def genetic_with_margin() -> Array:
-    """Return its net value on each test instance."""
+    """Return its net value on the first test instances."""
     problem = TaskAllocation(action="entity")
-    instances = [instance for _, instance in islice(problem.instance_set("test"), N_INSTANCES)]
+    instances = [instance for _, instance in islice(problem.instance_set("test"), N_MARGIN_INSTANCES)]
     episodes = rollout(problem, instances, GeneticWithMargin(np.random.default_rng(0)))
     return np.array([-episode.cost for episode in episodes])
 
@@ -150,10 +152,9 @@ def genetic_with_margin() -> Array:
 # Training and evaluation
 
 
-def trained(folder: Path, config: str, variant: str, seed: int) -> Path:
-    """Return the run of a variant, after training it if necessary."""
-    out = folder / variant.replace(" ", "_")
-    return Path(allocenv.train(f"task/{config}", seed=seed, overrides=ABLATIONS[variant], out=out))
+def trained(out: Path, config: str, seed: int, overrides: Mapping[str, Any] | None = None) -> Path:
+    """Return a run, after training it if necessary."""
+    return Path(allocenv.train(f"task/{config}", seed=seed, overrides=overrides, out=out))
 
 
 def untrained() -> TrainedAgent:
@@ -193,17 +194,25 @@ def methods_table(folder: Path) -> Table:
     baselines = ["preassign", "tuned_patience", "greedy", "preassign_sac"]
     earned = evaluate({"preassign, untrained": untrained()}, baselines, limit=N_INSTANCES)
     genetic = earned["round_genetic"] = stored_genetic()
-    waiting = earned["round_genetic with a margin"] = genetic_with_margin()
 
     rows = [
-        [name, mean_text(values), difference_text(values, genetic), difference_text(values, waiting)]
+        [name, mean_text(values), difference_text(values, genetic), difference_text(values, earned["tuned_patience"])]
         for name, values in sorted(earned.items(), key=lambda item: -item[1].mean())
     ]
-    return ["method", "net value", "vs. round_genetic", "vs. the same with a margin"], rows
+    return ["method", "net value", "vs. round_genetic", "vs. tuned_patience"], rows
+
+
+def margin_table(folder: Path) -> Table:
+    earned = evaluate({}, ["preassign"], limit=N_MARGIN_INSTANCES)
+    with_margin = earned["round_genetic with a margin"] = genetic_with_margin()
+    earned["round_genetic"] = stored_genetic()[:N_MARGIN_INSTANCES]
+
+    rows = [[name, mean_text(values), difference_text(values, with_margin)] for name, values in earned.items()]
+    return ["method", "net value", "vs. round_genetic with a margin"], rows
 
 
 def seeds_table(folder: Path) -> Table:
-    runs = {str(seed): trained(folder, "preassign", "preassign", seed) for seed in SEEDS}
+    runs = {str(seed): trained(folder / "preassign", "preassign", seed) for seed in SEEDS}
     on_test = evaluate(runs)
     on_published = evaluate(runs, instances="published", mode="paper")
 
@@ -226,12 +235,18 @@ def sizes_table(folder: Path) -> Table:
 
 
 def ablations_table(folder: Path) -> Table:
-    runs = {variant: trained(folder, "preassign", variant, SEEDS[0]) for variant in ABLATIONS}
+    folders = {variant: folder / "ablations" / variant.replace(" ", "_") for variant in ABLATIONS}
+    runs = {
+        variant: trained(folders[variant], "preassign", SEEDS[0], overrides | {"train.total_steps": ABLATION_EPISODES})
+        for variant, overrides in ABLATIONS.items()
+    }
     earned = evaluate(runs, limit=N_INSTANCES)
 
     rows = []
     for variant, values in earned.items():
-        almighty_runs = {str(seed): trained(folder, "preassign_almighty", variant, seed) for seed in SEEDS}
+        almighty_runs = {
+            str(seed): trained(folders[variant], "preassign_almighty", seed, ABLATIONS[variant]) for seed in SEEDS
+        }
         on_almighty = evaluate(almighty_runs, limit=1, preset="almighty")
         optima = ", ".join(f"{net_value.mean():.0f}" for net_value in on_almighty.values())
 
@@ -240,7 +255,13 @@ def ablations_table(folder: Path) -> Table:
     return ["variant", "rbf", "vs. preassign", "vs. round_genetic", "almighty"], rows
 
 
-TABLES = {"methods": methods_table, "seeds": seeds_table, "sizes": sizes_table, "ablations": ablations_table}
+TABLES = {
+    "methods": methods_table,
+    "seeds": seeds_table,
+    "margin": margin_table,
+    "sizes": sizes_table,
+    "ablations": ablations_table,
+}
 
 
 def main() -> None:
