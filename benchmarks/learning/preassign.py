@@ -2,7 +2,7 @@
 
     python -m benchmarks.learning.preassign FOLDER [TABLE...]
 
-The runs are kept in FOLDER, and finished ones are reused. All tables together take about a quarter of an hour on one core.
+The runs are kept in FOLDER, and finished ones are reused. All tables together take about 20 minutes on one core.
 The results of `round_genetic` are read from benchmarks/results/task-members.
 """
 
