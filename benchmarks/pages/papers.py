@@ -39,7 +39,7 @@ EVALUATIONS = (
     ),
     Rebuilds(
         "task",
-        {"Two-stage task allocation": "task_preassign"},
+        {"Two-stage task allocation": "task_preassign_sac", "The same, with our additions": "task_preassign"},
         "the published instance",
         {"instances": "published", "mode": "paper"},
         is_agent=True,
