@@ -43,6 +43,8 @@ OTHER_SETTINGS = {
     "storage/sibyl": {"accounting": "free_evictions"},
     "task/preassign": {"action": "entity"},
     "task/preassign_almighty": {"preset": "almighty", "action": "entity"},
+    "task/preassign_sac": {"action": "entity"},
+    "task/preassign_sac_almighty": {"preset": "almighty", "action": "entity"},
     "vm/plain": {"observation": "plain"},
     "vm/vmr2l_plain": {"observation": "plain"},
 }
