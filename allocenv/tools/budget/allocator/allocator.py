@@ -6,12 +6,14 @@
         ... generate and reward one rollout for each of the rows ...
         allocator.observe(rows, rewards, tokens)
 
+With `rule="retry"`, a step has a second round of rollouts, which `Allocator.retry` returns.
 See `tools/budget/trainers` for TRL and verl, and docs/tools/allocator.md for the guide.
 
 The allocator can be installed without most of allocenv's dependencies, so this module must not import msgspec, SciPy,
 rich or torch, even indirectly.
 """
 
+import copy
 import json
 import os
 from collections.abc import Mapping
@@ -33,6 +35,7 @@ from allocenv.problems.budget.solvers.value_per_token import TUNED_RULE
 from allocenv.tools.budget.allocator import serialization, validation
 from allocenv.tools.budget.allocator.agent_ranking import agent_priorities, load_agent
 from allocenv.tools.budget.allocator.diagnosis import Diagnosis, OutcomeCounts
+from allocenv.tools.budget.allocator.retry import FIRST_ROLLOUTS, RetryRule
 from allocenv.tools.budget.allocator.selection import ShuffledRows, SourceQuotas
 from allocenv.tools.budget.allocator.serialization import SavedState
 from allocenv.tools.budget.allocator.shuffling_estimate import ShufflingEstimate, mixed_chances
@@ -41,7 +44,8 @@ from allocenv.utils.errors import UserError
 VALUE_PER_TOKEN = "value_per_token"
 KNAPSACK_RL = "knapsack_rl"
 SHUFFLE = "shuffle"
-RULES = (VALUE_PER_TOKEN, SHUFFLE, KNAPSACK_RL)
+RETRY = "retry"
+RULES = (VALUE_PER_TOKEN, RETRY, SHUFFLE, KNAPSACK_RL)
 
 DEFAULT_GROUP_SIZE = 3  # the most value per rollout, for nearly any success rate
 DEFAULT_MIN_SHARE = 0.5
@@ -54,9 +58,12 @@ MALFORMED_STATE_ERRORS = (KeyError, TypeError, AttributeError, IndexError, json.
 class Allocator:
     """Chooses the prompts of each batch from a data set, and learns from their rewards and lengths.
 
-    Prompts are the rows 0, 1, 2, ... of the data set. For each batch, the allocator looks at the next rows of a
-    shuffled order, one for each rollout, and takes those with the highest expected value per token. A prompt that was
-    never tried is judged by its source, so this also works on a data set too large for any prompt to return.
+    Prompts are the rows 0, 1, 2, ... of the data set. By default, the allocator looks at the next rows of a shuffled
+    order, one for each rollout of the batch, and takes those with the highest expected value per token. A prompt that
+    was never tried is judged by its source, so this also works on a data set too large for any prompt to return.
+
+    The rule `retry` trained the better model in our benchmark. It is not the default because it needs a second round of
+    generation in each step: call `choose`, then `retry`, and then `observe` with the rollouts of both.
 
     Args:
         n_prompts: the size of the data set.
@@ -64,14 +71,15 @@ class Allocator:
         ids: each row's question, as strings or integers, [n_prompts]. Rows with the same source and id share what is
             learned about them, and a batch avoids taking two of them. A saved state fits only the same ids in the same
             order.
-        group_size: the rollouts per chosen prompt.
-        rule: `value_per_token` chooses prompts for equal groups. `shuffle` takes all prompts in turn, as a plain data
-            loader does, and is the baseline to compare with. `knapsack_rl` (arXiv 2509.25849) also takes them in turn,
-            but gives them unequal groups, whose mean is `group_size`.
+        group_size: the rollouts per chosen prompt. With `retry`, a step has as many rollouts as such groups would.
+        rule: `value_per_token` chooses prompts for equal groups. `retry` gives each prompt two rollouts, and spends the
+            rest of the step on those that failed both. `shuffle` takes all prompts in turn, as a plain data loader
+            does, and is the baseline to compare with. `knapsack_rl` (arXiv 2509.25849) also takes them in turn, but
+            gives them unequal groups, whose mean is `group_size`.
         agent: an agent for `budget` that ranks the prompts in place of the heuristic: anything that `allocenv.load`
             accepts. It needs the full installation.
-        min_share: every source gets at least this fraction of the prompts that it would get at random. With 0, the
-            hardest sources may get none.
+        min_share: every source gets at least this fraction of the prompts that it would get at random; by default
+            half. With 0, the hardest sources may get none. Not with `retry`, which sets the sources' shares itself.
         seed: determines the shuffled order. Allocators with the same arguments and observations choose the same rows.
 
     Raises:
@@ -87,7 +95,7 @@ class Allocator:
         group_size: int = DEFAULT_GROUP_SIZE,
         rule: str = VALUE_PER_TOKEN,
         agent: object = None,
-        min_share: float = DEFAULT_MIN_SHARE,
+        min_share: float | None = None,
         seed: int = 0,
     ) -> None:
         self.n_prompts = validation.whole_number("n_prompts", n_prompts, 1)
@@ -97,6 +105,9 @@ class Allocator:
             raise UserError(f"Expected a rule, one of {', '.join(RULES)}; got {rule!r}.")
         if agent is not None and rule != VALUE_PER_TOKEN:
             raise UserError(f"Expected either an agent or the rule {rule}, got both.")
+        if min_share is not None and rule == RETRY:
+            raise UserError("Expected no min_share with the rule retry, which sets the shares of the sources itself.")
+        min_share = DEFAULT_MIN_SHARE if min_share is None else min_share
         if not 0 <= min_share <= 1:
             raise UserError(f"Expected min_share from 0 to 1, got {min_share}.")
 
@@ -113,6 +124,7 @@ class Allocator:
         self._agent = None if agent is None else load_agent(agent)
         self._loader = ShuffledRows(self.n_prompts, validation.whole_number("seed", seed, 0))
         self._quotas = SourceQuotas(n_sources, float(min_share))
+        self._retry_rule = RetryRule(source, self._first_row, self._loader.seed) if rule == RETRY else None
 
         self._reward_scale = RewardScale()
         self._solved = np.zeros(self.n_prompts)  # see `RewardScale.count_correct`
@@ -127,6 +139,9 @@ class Allocator:
     def choose(self, n_groups: int, candidates: ArrayLike | None = None, max_tokens: float | None = None) -> LongArray:
         """Return the row of each rollout of the next batch, [n_groups * group_size]. A prompt's rollouts are adjacent.
 
+        With the rule `retry`, this is only the first round of those rollouts, and `retry` returns the others. That rule
+        decides the number of prompts itself, and takes neither `candidates` nor `max_tokens`.
+
         Args:
             n_groups: the number of distinct prompts in the batch.
             candidates: the distinct rows to choose from, if your own data loader offers them.
@@ -134,16 +149,24 @@ class Allocator:
                 least one. Until `observe` has seen lengths, a rollout counts as one token.
 
         Raises:
-            UserError: there are fewer candidates than groups, or an argument is invalid.
+            UserError: there are fewer candidates than groups, an argument is invalid, or a second round is due.
         """
+        self._require_no_open_step("choose")
+        if max_tokens is not None and self.rule in (KNAPSACK_RL, RETRY):
+            raise UserError(f"Expected no max_tokens with {self.rule}, which counts rollouts.")
+        if max_tokens is not None and not max_tokens > 0:
+            raise UserError(f"Expected max_tokens above 0, got {max_tokens}.")
+
+        if self._retry_rule is not None:
+            if candidates is not None:
+                raise UserError("Expected no candidates with retry, which takes the prompts of each source in turn.")
+            n_rollouts = validation.whole_number("n_groups", n_groups, 1) * self.group_size
+            return self._retry_rule.first_round(n_rollouts, self.group_size if self._is_shuffling else None)
+
         if candidates is not None:
             candidates = validation.distinct_rows(candidates, self.n_prompts)
         n_available = self.n_prompts if candidates is None else len(candidates)
         n_groups = validation.whole_number("n_groups", n_groups, 1, n_available)
-        if max_tokens is not None and self.rule == KNAPSACK_RL:
-            raise UserError("Expected no max_tokens with knapsack_rl, which counts rollouts.")
-        if max_tokens is not None and not max_tokens > 0:
-            raise UserError(f"Expected max_tokens above 0, got {max_tokens}.")
 
         if self.rule == KNAPSACK_RL:
             rows = self._loader.take(n_groups) if candidates is None else candidates[:n_groups]
@@ -165,6 +188,35 @@ class Allocator:
         self._quotas.record(self._beliefs.source[ROW, rows])
         return np.repeat(rows, self.group_size)
 
+    def retry(self, rows: ArrayLike, rewards: ArrayLike) -> LongArray:
+        """Return the row of each rollout of the step's second round. It is empty unless the rule is `retry`.
+
+        The two rounds add up to `n_groups * group_size` rollouts. The second is spread evenly over the prompts that
+        have only wrong answers so far, or over all prompts if there are none such. A prompt's rollouts from both rounds
+        form one group, in the update and in `observe`. The state is unchanged on error.
+
+        Args:
+            rows: what `choose` has returned, in any order, [T].
+            rewards: the reward of each of these rollouts, as for `observe`, [T]. A prompt without any reward does not
+                count as failed.
+
+        Raises:
+            UserError: the rows are not those of the first round, a reward is invalid, or the lengths differ.
+        """
+        rows = validation.rows(rows, self.n_prompts)
+        rewards = validation.rewards(rewards, len(rows))
+        if self._retry_rule is None:
+            return rows[:0]
+
+        first_round = np.repeat(self._retry_rule.prompts, FIRST_ROLLOUTS)
+        if len(first_round) == 0:
+            raise UserError("Expected a call of choose before each call of retry: there is no first round to retry.")
+        if not np.array_equal(np.sort(rows), first_round):
+            found = "other rows" if len(rows) == len(first_round) else len(rows)
+            raise UserError(f"Expected rows: the {len(first_round)} that choose has returned, got {found}.")
+
+        return self._retry_rule.second_round(None if self._is_shuffling else self._success_rates(rows, rewards))
+
     def observe(self, rows: ArrayLike, rewards: ArrayLike, tokens: ArrayLike | None = None) -> None:
         """Learn from T rollouts, in any order. Those of one row form a group. The state is unchanged on error.
 
@@ -180,8 +232,9 @@ class Allocator:
             tokens: the generated tokens of each rollout, [T]. Give them always or never.
 
         Raises:
-            UserError: a row does not exist, a number is invalid, or the lengths differ.
+            UserError: a row does not exist, a number is invalid, the lengths differ, or a second round is due.
         """
+        self._require_no_open_step("observe")
         rows = validation.rows(rows, self.n_prompts)
         rewards = validation.rewards(rewards, len(rows))
         tokens = np.ones(len(rows)) if tokens is None else validation.amounts("tokens", tokens, len(rows))
@@ -213,7 +266,8 @@ class Allocator:
         else:
             self._solved[prompts] = solved
             self._record(prompts, n_correct, n_rollouts, np.bincount(group_of, weights=tokens) * (n_rollouts / sizes))
-            self._shuffling_estimate.add_groups(earlier, mixed_chances(alpha, beta, n_rollouts), is_mixed)
+            if self.rule != RETRY:
+                self._shuffling_estimate.add_groups(earlier, mixed_chances(alpha, beta, n_rollouts), is_mixed)
 
         self._update_stats(rewards, tokens, is_mixed)
         self._diagnosis.check(OutcomeCounts(n_correct, n_rollouts - n_correct), earlier, is_noisy, has_only_singles)
@@ -265,6 +319,7 @@ class Allocator:
         - `mean_reward`, `mixed_groups`: of the last batch. Mixed groups have both right and wrong answers.
         - `mixed_groups_if_shuffled`: an estimate of `mixed_groups` if the prompts had been taken in turn, in groups of
           `group_size`. Average both over some batches. The allocator gains nothing unless it finds clearly more.
+          The rule `retry` has no such estimate, because the sizes of its groups depend on their outcomes.
         """
         tried_prompts = np.count_nonzero(self._beliefs.n_visits) / self._n_questions
         return {**self._stats, "tried_prompts": tried_prompts, "shuffling": float(self._chooses_at_random)}
@@ -327,6 +382,7 @@ class Allocator:
             "recent_groups": self._reward_scale.recent.copy(),
             "new_groups": json.dumps([self._reward_scale.n_new, self._reward_scale.n_new_equal]),
             **self._digests,
+            **({} if self._retry_rule is None else self._retry_rule.arrays()),
             **{name: array.copy() for name, array in self._beliefs._asdict().items()},
         }
 
@@ -363,6 +419,7 @@ class Allocator:
         n_new, n_new_equal = json.loads(str(state["new_groups"]))
         seed, epoch, position, is_shuffling = json.loads(str(state["progress"]))
         stats = dict(json.loads(str(state["stats"])))
+        retry_rule = None if self._retry_rule is None else self._retry_rule.restored(state)
 
         self._loader = ShuffledRows(self.n_prompts, seed, epoch, position)
         self._beliefs = beliefs
@@ -372,12 +429,31 @@ class Allocator:
         self._is_shuffling = is_shuffling
         self._shuffling_estimate = ShufflingEstimate(sums)
         self._stats = stats
+        self._retry_rule = retry_rule
 
     # Helpers
 
     @property
     def _chooses_at_random(self) -> bool:
         return self.rule == SHUFFLE or self._is_shuffling
+
+    def _require_no_open_step(self, method: str) -> None:
+        if self._retry_rule is not None and len(self._retry_rule.prompts) > 0:
+            raise UserError(
+                f"Expected the second round before {method}: call retry(rows, rewards) with the rows that choose has "
+                "returned, and generate the rows that it returns too."
+            )
+
+    def _success_rates(self, rows: LongArray, rewards: Array) -> Array:
+        """Return the share of right answers of each distinct row, in increasing order; 1 if it has no reward."""
+        group_rows, group_of = np.unique(rows, return_inverse=True)
+        groups = summarise_groups(rewards, group_of, len(group_rows))
+
+        # The scale keeps only whole groups, which `observe` will add.
+        scale = copy.copy(self._reward_scale)
+        scale.add(groups, is_new=np.zeros(len(group_rows), bool))
+        n_correct, _ = scale.count_correct(groups, self._solved[self._first_row[group_rows]])
+        return np.where(groups.size > 0, n_correct / np.maximum(groups.size, 1), 1.0)
 
     def _outcomes(self, prompts: LongArray) -> OutcomeCounts:
         return OutcomeCounts(self._beliefs.correct[ROW, prompts], self._beliefs.wrong[ROW, prompts])
@@ -429,7 +505,9 @@ class Allocator:
         mixed_share = float(is_mixed.mean())
         has_chosen = self._shuffling_estimate.has_candidates and not self._chooses_at_random
         self._stats["mixed_groups"] = mixed_share
-        self._stats["mixed_groups_if_shuffled"] = self._shuffling_estimate.mixed_share() if has_chosen else mixed_share
+        if self.rule != RETRY:
+            shuffled_share = self._shuffling_estimate.mixed_share() if has_chosen else mixed_share
+            self._stats["mixed_groups_if_shuffled"] = shuffled_share
         if is_scored.any():
             self._stats["mean_reward"] = float(rewards[is_scored].mean())
 
