@@ -18,6 +18,7 @@ from benchmarks.smollm.samplers import make_sampler
 WARM_UP_STEPS = 5
 MAX_GRAD_NORM = 1.0
 MEASURING_BATCH_SIZE = 96
+TEMPERATURES = (1.0, 1.5, 2.0, 2.5, 3.0, 4.0, 5.0, 6.0, 8.0)
 
 
 class Group(NamedTuple):
@@ -48,9 +49,15 @@ def train(
 
     for step in range(n_steps):
         rows = sampler.choose(n_rollouts // sampler.group_size)
+        digits = sample(policy, questions, pool[rows], generator)
+
+        retried_rows = sampler.retry(rows, _rewards(questions, pool[rows], digits))
+        if len(retried_rows) > 0:
+            rows = np.concatenate([rows, retried_rows])
+            digits = np.concatenate([digits, sample(policy, questions, pool[retried_rows], generator)])
+
         prompts = pool[rows]
-        digits = sample(policy, questions, prompts, generator)
-        rewards = (digits == questions.answers[prompts]).all(axis=1).astype(np.float64)
+        rewards = _rewards(questions, prompts, digits)
         sampler.observe(rows, rewards)
         log += _groups(step, questions, prompts, rewards)
 
@@ -65,10 +72,26 @@ def train(
         if (step + 1) % (n_steps // N_MEASUREMENTS) == 0:
             accuracies.append(_accuracies(policy, questions, held_out))
 
-    greedy, pass_at_8 = np.transpose(accuracies).tolist()
-    mixed_groups = float(np.mean([0 < group.correct < group.rollouts for group in log]))
     cpu_seconds = time.process_time() - start_time
-    return Outcome(greedy, pass_at_8, round(mixed_groups, 4), round(_value(log), 4), round(cpu_seconds, 1)), log
+    greedy, pass_at_8 = np.transpose(accuracies).tolist()
+    is_mixed = [0 < group.correct < group.rollouts for group in log]
+
+    training_rates = success_rates_by_temperature(policy, questions, pool)
+    held_out_rates = success_rates_by_temperature(policy, questions, held_out)
+    best_temperature = max(TEMPERATURES, key=lambda temperature: _pass_at_8(training_rates[temperature]))
+
+    outcome = Outcome(
+        greedy,
+        pass_at_8,
+        mixed_groups=round(float(np.mean(is_mixed)), 4),
+        value=round(_value(log), 4),
+        cpu_seconds=round(cpu_seconds, 1),
+        effective_gradients=round(float(np.average(is_mixed, weights=[group.rollouts for group in log])), 4),
+        sampled=round(float(held_out_rates[1.0].mean()), 4),
+        best_temperature=best_temperature,
+        tempered_pass_at_8=round(_pass_at_8(held_out_rates[best_temperature]), 4),
+    )
+    return outcome, log
 
 
 def measure_untrained(policy: Policy, questions: Questions, seed: int) -> Outcome:
@@ -111,15 +134,33 @@ def loss(
     return -(weights * _of_answers(log_probabilities, digits)).sum()
 
 
-@torch.no_grad()
 def measure(policy: Policy, questions: Questions, prompts: LongArray) -> tuple[Array, BoolArray]:
     """Return each prompt's exact success rate, and whether its greedy answer is right."""
-    batches = np.split(prompts, range(MEASURING_BATCH_SIZE, len(prompts), MEASURING_BATCH_SIZE))
-    log_probabilities = torch.cat([policy.log_probabilities(batch, questions.answers[batch, 0]) for batch in batches])
-
+    log_probabilities = _along_right_answers(policy, questions, prompts)
     answers = questions.answers[prompts]
     success_rates = _of_answers(log_probabilities, answers).double().exp().numpy()
     return success_rates, (log_probabilities.argmax(dim=-1).numpy() == answers).all(axis=1)
+
+
+def success_rates_by_temperature(policy: Policy, questions: Questions, prompts: LongArray) -> dict[float, Array]:
+    """Return each prompt's exact success rate if the model samples at each of `TEMPERATURES`."""
+    log_probabilities = _along_right_answers(policy, questions, prompts).double()
+    answers = questions.answers[prompts]
+    return {
+        temperature: _of_answers((log_probabilities / temperature).log_softmax(dim=-1), answers).exp().numpy()
+        for temperature in TEMPERATURES
+    }
+
+
+@torch.no_grad()
+def _along_right_answers(policy: Policy, questions: Questions, prompts: LongArray) -> Tensor:
+    """Return the distributions of the first digit, and of the second after a right first one, [B, 2, N_DIGITS]."""
+    batches = np.split(prompts, range(MEASURING_BATCH_SIZE, len(prompts), MEASURING_BATCH_SIZE))
+    return torch.cat([policy.log_probabilities(batch, questions.answers[batch, 0]) for batch in batches])
+
+
+def _rewards(questions: Questions, prompts: LongArray, digits: LongArray) -> Array:
+    return (digits == questions.answers[prompts]).all(axis=1).astype(np.float64)
 
 
 def _draw(log_probabilities: Tensor, generator: torch.Generator) -> LongArray:
@@ -137,7 +178,11 @@ def _of_answers(log_probabilities: Tensor, digits: LongArray) -> Tensor:
 def _accuracies(policy: Policy, questions: Questions, prompts: LongArray) -> tuple[float, float]:
     """Return the greedy accuracy, and the chance that at least one of 8 samples is right."""
     success_rates, is_greedy_right = measure(policy, questions, prompts)
-    return round(float(is_greedy_right.mean()), 4), round(float(np.mean(1 - (1 - success_rates) ** 8)), 4)
+    return round(float(is_greedy_right.mean()), 4), round(_pass_at_8(success_rates), 4)
+
+
+def _pass_at_8(success_rates: Array) -> float:
+    return float(np.mean(1 - (1 - success_rates) ** 8))
 
 
 def _groups(step: int, questions: Questions, prompts: LongArray, rewards: Array) -> list[Group]:

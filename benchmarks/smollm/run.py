@@ -1,7 +1,7 @@
 """Train SmolLM2-135M with GRPO under several ways of choosing prompts, on one CPU core.
 
     pip install -e '.[smollm]'
-    python -m benchmarks.smollm.run out/smollm                                  # all runs, in about a CPU hour
+    python -m benchmarks.smollm.run out/smollm                                  # all runs, in about 100 CPU minutes
     python -m benchmarks.smollm.run out/smollm --methods equal_3 --seeds 0      # one method, at both learning rates
 
 The model is downloaded by name (270 MB), and reading the prompts takes three minutes. Each finished run adds a line to
@@ -21,15 +21,32 @@ from benchmarks.leaderboard.cells import fresh_seeds
 from benchmarks.smollm import grpo
 from benchmarks.smollm.model import Policy
 from benchmarks.smollm.questions import make_questions
-from benchmarks.smollm.runs import MAIN_RATE, METHODS_BY_RATE, STORED_RUNS, Run, read_runs, untrained, write_runs
+from benchmarks.smollm.runs import (
+    MAIN_PAIR,
+    MAIN_RATE,
+    METHODS_BY_RATE,
+    STORED_RUNS,
+    Run,
+    read_runs,
+    untrained,
+    write_runs,
+)
 
 N_SEEDS = 6
 
 
-def runs_of_seed(seed: int, methods: Sequence[str]) -> list[Run]:
-    """Return the untrained model, and the runs of these methods at each of their learning rates."""
-    runs = [Run(method, rate, seed) for rate, of_rate in METHODS_BY_RATE.items() for method in of_rate]
+def runs_of_seed(seed: int, methods: Sequence[str], rates: Sequence[float]) -> list[Run]:
+    """Return the untrained model, and the runs of these methods at those of the learning rates that they have."""
+    runs = [Run(method, rate, seed) for rate in rates for method in METHODS_BY_RATE[rate]]
     return [untrained(seed), *(run for run in runs if run.method in methods)]
+
+
+def default_runs(commit: str | None, methods: Sequence[str], rates: Sequence[float]) -> list[Run]:
+    """Return the runs on the seeds that a commit determines. The second half of those is only for the main pair."""
+    seeds = fresh_seeds(commit, 2 * N_SEEDS)
+    runs = [run for seed in seeds[:N_SEEDS] for run in runs_of_seed(seed, methods, rates)]
+    further_runs = [Run(method, MAIN_RATE, seed) for seed in seeds[N_SEEDS:] for method in MAIN_PAIR]
+    return runs + [run for run in further_runs if run.method in methods and run.learning_rate in rates]
 
 
 def train_missing(runs: Sequence[Run], folder: Path, commit: str | None) -> None:
@@ -65,15 +82,19 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("folder", type=Path, help="for the results and the logs")
     parser.add_argument("--methods", nargs="+", choices=all_methods, default=all_methods)
-    parser.add_argument("--seeds", nargs="+", type=int, help=f"default: {N_SEEDS} that the commit's hash determines")
+    parser.add_argument("--rates", nargs="+", type=float, choices=list(METHODS_BY_RATE), default=list(METHODS_BY_RATE))
+    parser.add_argument("--seeds", nargs="+", type=int, help="default: those that the commit's hash determines")
     args = parser.parse_args()
 
     torch.set_num_threads(1)
     torch.set_flush_denormal(True)  # a model that is sure of its answers has tiny gradients, which are slow
 
     commit = provenance()["commit"]
-    seeds = args.seeds or fresh_seeds(commit, N_SEEDS)
-    train_missing([run for seed in seeds for run in runs_of_seed(seed, args.methods)], args.folder, commit)
+    if args.seeds:
+        runs = [run for seed in args.seeds for run in runs_of_seed(seed, args.methods, args.rates)]
+    else:
+        runs = default_runs(commit, args.methods, args.rates)
+    train_missing(runs, args.folder, commit)
 
 
 if __name__ == "__main__":

@@ -17,9 +17,20 @@ N_MEASUREMENTS = 4  # evenly spaced; the last is at the end
 MAIN_RATE = 7e-4
 LOW_RATE = 2.5e-4
 METHODS_BY_RATE = {
-    MAIN_RATE: ("equal_8", "equal_3", "allocator", "agent", "mopps", "knapsack_rl", "oracle"),
-    LOW_RATE: ("equal_8", "equal_3", "allocator"),
+    MAIN_RATE: (
+        "equal_8",
+        "equal_3",
+        "retry",
+        "retry_one_source",
+        "allocator",
+        "agent",
+        "mopps",
+        "knapsack_rl",
+        "oracle",
+    ),
+    LOW_RATE: ("equal_8", "equal_3", "retry", "allocator"),
 }
+MAIN_PAIR = ("equal_3", "retry")  # these get twice as many seeds at the main rate
 
 
 class Run(NamedTuple):
@@ -39,6 +50,12 @@ class Outcome(NamedTuple):
     value: float  # the objective of `budget` on the real outcomes, per 100 rollouts
     cpu_seconds: float
     commit: str | None = None
+
+    # The runs of commit a7b8103d did not measure these.
+    effective_gradients: float | None = None  # the share of rollouts that are in mixed groups
+    sampled: float | None = None  # the final chance that one sample is right
+    best_temperature: float | None = None  # for the final pass@8 on the training questions
+    tempered_pass_at_8: float | None = None  # the final pass@8 at that temperature
 
 
 def untrained(seed: int) -> Run:

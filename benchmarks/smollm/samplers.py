@@ -13,6 +13,8 @@ from allocenv.tools.budget.allocator.selection import ShuffledRows
 ALLOCATOR_OPTIONS = {
     "equal_8": {"rule": "shuffle", "group_size": 8},
     "equal_3": {"rule": "shuffle", "group_size": 3},
+    "retry": {"rule": "retry"},
+    "retry_one_source": {"rule": "retry", "sources": None},
     "allocator": {},
     "agent": {"agent": "budget_two_stage"},
     "knapsack_rl": {"rule": "knapsack_rl", "group_size": 8},
@@ -27,10 +29,19 @@ class Sampler(Protocol):
 
     def choose(self, n_groups: int) -> LongArray: ...
 
+    def retry(self, rows: LongArray, rewards: Array) -> LongArray: ...
+
     def observe(self, rows: LongArray, rewards: Array) -> None: ...
 
 
-class MoppsSampler:
+class OneRound:
+    """The base of the samplers that have no second round."""
+
+    def retry(self, rows: LongArray, rewards: Array) -> LongArray:
+        return rows[:0]
+
+
+class MoppsSampler(OneRound):
     """MoPPS, with the constants that were tuned in the environment, as those of `Allocator` were."""
 
     group_size = TUNED_MOPPS.group_size
@@ -48,7 +59,7 @@ class MoppsSampler:
         self._selector.observe(rows[:: self.group_size], rewards.reshape(-1, self.group_size).mean(axis=1))
 
 
-class OracleSampler:
+class OracleSampler(OneRound):
     """Has the same candidates as `Allocator`, and takes those whose true success rates are now nearest to a half."""
 
     group_size = 3
@@ -72,4 +83,4 @@ def make_sampler(method: str, sources: LongArray, seed: int, success_rates: Call
         return MoppsSampler(len(sources), np.random.default_rng(seed))
     if method == "oracle":
         return OracleSampler(len(sources), seed, success_rates)
-    return Allocator(len(sources), sources, seed=seed, **ALLOCATOR_OPTIONS[method])
+    return Allocator(len(sources), seed=seed, **({"sources": sources} | ALLOCATOR_OPTIONS[method]))
