@@ -44,6 +44,28 @@ def test_choosing_from_a_million_prompts(benchmark, candidates):
     benchmark(allocator.choose, *arguments)
 
 
+@pytest.mark.parametrize("rule", ["value_per_token", "retry"])
+@pytest.mark.parametrize("n_sources", [1, 1000, N_PROMPTS // 10])
+@pytest.mark.parametrize("n_groups", [64, BATCH_SIZE])
+def test_a_whole_step_with_a_million_prompts(benchmark, rule, n_sources, n_groups):
+    """`choose`, `retry` and `observe`. The rule `retry` should take at most twice as long as the default one."""
+    rng = np.random.default_rng(0)
+    rates = rng.beta(0.3, 0.4, N_PROMPTS)
+    allocator = Allocator(N_PROMPTS, rng.integers(n_sources, size=N_PROMPTS), rule=rule)
+
+    def step():
+        rows = allocator.choose(n_groups)
+        rewards = rng.random(len(rows)) < rates[rows]
+        if rule == "retry":
+            retried = allocator.retry(rows, rewards)
+            rows = np.append(rows, retried)
+            rewards = np.append(rewards, rng.random(len(retried)) < rates[retried])
+        allocator.observe(rows, rewards)
+
+    benchmark.group = f"{n_groups} groups, {n_sources} sources"
+    benchmark.pedantic(step, rounds=200, warmup_rounds=20)
+
+
 @pytest.fixture(params=["budget", "voting"])
 def batch(request):
     batch = Batch(make_problem(request.param), ROWS)

@@ -45,7 +45,7 @@ VALUE_PER_TOKEN = "value_per_token"
 KNAPSACK_RL = "knapsack_rl"
 SHUFFLE = "shuffle"
 RETRY = "retry"
-RULES = (VALUE_PER_TOKEN, RETRY, SHUFFLE, KNAPSACK_RL)
+RULES = (VALUE_PER_TOKEN, SHUFFLE, KNAPSACK_RL, RETRY)
 
 DEFAULT_GROUP_SIZE = 3  # the most value per rollout, for nearly any success rate
 DEFAULT_MIN_SHARE = 0.5
