@@ -1,7 +1,7 @@
 """Small runs of TRL's real GRPOTrainer with our mix-ins. As a script, it is one process of such a run.
 
-python -m tests.support.trl_training FOLDER smollm STEP     trains SmolLM2, and is killed after that step
-python -m tests.support.trl_training FOLDER tiny            trains the tiny model with each mix-in
+python -m tests.support.trl_training FOLDER smollm MIXIN STEP     trains SmolLM2, and is killed after that step
+python -m tests.support.trl_training FOLDER tiny                  trains the tiny model with each mix-in
 """
 
 import json
@@ -76,10 +76,15 @@ def make_trainer(folder, mixin=mixins.ChosenPrompts, rewards=correct, load_model
 
     class Trainer(mixin, trl.GRPOTrainer):
         def _generate_and_score_completions(self, inputs):
+            self.questions = []
             output = super()._generate_and_score_completions(inputs)
-            questions = [row["question"] for row in inputs]
-            self.batches.append({"questions": questions, "advantages": output["advantages"].tolist()})
+            self.batches.append({"questions": self.questions, "advantages": output["advantages"].tolist()})
+            self.outputs.append(output)
             return output
+
+        def _calculate_rewards(self, inputs, *arguments):
+            self.questions += [row["question"] for row in inputs]
+            return super()._calculate_rewards(inputs, *arguments)
 
     defaults = {
         "per_device_train_batch_size": 16,
@@ -102,6 +107,7 @@ def make_trainer(folder, mixin=mixins.ChosenPrompts, rewards=correct, load_model
     args = trl.GRPOConfig(output_dir=str(folder), **(defaults | options))
     trainer = Trainer(model=model, args=args, train_dataset=dataset, reward_funcs=rewards, processing_class=tokenizer)
     trainer.batches = []
+    trainer.outputs = []
     return trainer
 
 
@@ -116,14 +122,14 @@ class KillAt(transformers.TrainerCallback):
             os.kill(os.getpid(), signal.SIGKILL)
 
 
-def train_until_killed(folder, fatal_step):
-    trainer = make_trainer(folder, load_model=smollm, **SMOLLM_OPTIONS)
+def train_until_killed(folder, mixin_name, fatal_step):
+    trainer = make_trainer(folder, getattr(mixins, mixin_name), load_model=smollm, **SMOLLM_OPTIONS)
     trainer.add_callback(KillAt(int(fatal_step)))
     trainer.train()
 
 
 def train_with_each_mixin(folder):
-    for mixin in (mixins.ChosenPrompts, mixins.UnequalGroups):
+    for mixin in (mixins.ChosenPrompts, mixins.UnequalGroups, mixins.RetriedPrompts):
         trainer = make_trainer(Path(folder, mixin.__name__), mixin)
         trainer.train()
 

@@ -10,13 +10,15 @@
     trainer.train()
 
 `ChosenPrompts` replaces only the sampler. Groups stay equal, and TRL computes its advantages as always. `UnequalGroups`
-implements Knapsack RL instead, and has to replace the advantages too.
+implements Knapsack RL instead, and has to replace the advantages too. `RetriedPrompts` implements the rule `retry`, for
+which it also generates twice in each step.
 
 - An epoch has as many steps as before, but visits some prompts several times and others not at all.
 - Each checkpoint includes `allocator.npz`, so a resumed run continues exactly. If a checkpoint falls in the middle of a
   generated batch, TRL generates that batch again.
 - Each process has its own allocator. They stay in sync because they all observe every process's rewards.
 - The data loader fetches the next batch before the current one is scored, so the allocator is one batch behind.
+  `RetriedPrompts` is not, because it reads its prompts from the data set itself.
 - Streaming data sets are rejected before the first step, because the allocator needs random access.
 
 Tested with TRL 1.20.0; see its `trainer/grpo_trainer.py`, and `RepeatSampler` in `trainer/utils.py`.
@@ -25,15 +27,17 @@ Tested with TRL 1.20.0; see its `trainer/grpo_trainer.py`, and `RepeatSampler` i
 import logging
 import os
 import warnings
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.tools.budget.allocator.allocator import KNAPSACK_RL, VALUE_PER_TOKEN, Allocator
+from allocenv.tools.budget.allocator.allocator import KNAPSACK_RL, RETRY, VALUE_PER_TOKEN, Allocator
 from allocenv.tools.budget.allocator.serialization import STATE_FILE, read_state, write_state
 from allocenv.tools.budget.trainers.advantages import group_advantages
+from allocenv.tools.budget.trainers.trl_rounds import fill_up, join_outputs, thin_out
 from allocenv.utils.errors import UserError
 
 # At run time, the mix-ins have no base class, so that this module does not import TRL. For type checking, they derive
@@ -46,10 +50,21 @@ else:
 ROW_COLUMN = "prompt_row"  # added to the data set; reward functions receive it like any other column
 DEFAULT_SOURCE_COLUMN = "data_source"
 SUPPORTED_AGGREGATION = "sum_then_normalize"
+IMAGE_COLUMNS = ("image", "images")
+LOGGED_STATS = ("tried_prompts", "shuffling", "mixed_groups", "mixed_groups_if_shuffled")
 NO_EPOCH = -1
 EPOCH_TOLERANCE = 1e-6  # TRL's epoch is a float, which may lie just below a whole number
 
 _log = logging.getLogger(__name__)
+
+
+class Rollouts(NamedTuple):
+    """The scored rollouts of all processes, in the order of the processes. All arrays are [T]."""
+
+    rows: LongArray
+    rewards: Array  # the weighted sum, on which GRPO trains
+    success: Array  # what the allocator is told
+    lengths: LongArray  # in tokens
 
 
 class AllocatorSampler:
@@ -60,17 +75,26 @@ class AllocatorSampler:
         n_groups: the number of prompts per batch.
         repeat_count: how often each batch is repeated as a whole.
         epoch_fn: a function that returns the index of the epoch about to start.
+        batch_fn: a function that returns the row of each rollout of the next batch.
 
     Attributes:
         batches: the rows of each batch that has been chosen in this epoch.
         epoch: the epoch to which `batches` belong.
     """
 
-    def __init__(self, allocator: Allocator, n_groups: int, repeat_count: int, epoch_fn: Callable[[], int]) -> None:
+    def __init__(
+        self,
+        allocator: Allocator,
+        n_groups: int,
+        repeat_count: int,
+        epoch_fn: Callable[[], int],
+        batch_fn: Callable[[], LongArray],
+    ) -> None:
         self.allocator = allocator
         self.n_groups = n_groups
         self.repeat_count = repeat_count
         self.epoch_fn = epoch_fn
+        self.batch_fn = batch_fn
 
         self.batches: list[LongArray] = []
         self.epoch = NO_EPOCH
@@ -84,7 +108,7 @@ class AllocatorSampler:
         for index in range(self.allocator.n_prompts // self.n_groups):
             # A resumed run iterates again over the batches that were chosen before its checkpoint.
             if index == len(self.batches):
-                self.batches.append(self.allocator.choose(self.n_groups))
+                self.batches.append(self.batch_fn())
 
             for _ in range(self.repeat_count):
                 yield from self.batches[index].tolist()
@@ -115,8 +139,7 @@ class ChosenPrompts(_Trainer):  # type: ignore[misc]
     train_dataset: Any  # a `datasets.Dataset`
     _rule = VALUE_PER_TOKEN
     _sampler: AllocatorSampler
-    _batch_rows: LongArray  # [T]  the row of each rollout in the current batch, from all processes
-    _batch_rewards: Array  # [T]  their weighted rewards
+    _rollouts: Rollouts  # those that were scored last
 
     def train(self, *args: Any, **kwargs: Any) -> Any:
         """Check the settings and the data set, create the allocator, and then train as TRL does."""
@@ -141,13 +164,14 @@ class ChosenPrompts(_Trainer):  # type: ignore[misc]
             n_groups=self._prompts_per_batch(),
             repeat_count=self.num_iterations * self.args.steps_per_generation,
             epoch_fn=lambda: int((self.state.epoch or 0) + EPOCH_TOLERANCE),
+            batch_fn=self._next_batch,
         )
         return self._sampler
 
     def _calculate_rewards(
         self, inputs: list[dict[str, Any]], prompts: Any, completions: Any, completion_ids: list[list[int]]
     ) -> Any:
-        """Return TRL's rewards, which cover all processes, and pass them to the allocator."""
+        """Return TRL's rewards, which cover all processes, and keep them for the allocator."""
         from accelerate.utils import gather_object
 
         rewards = super()._calculate_rewards(inputs, prompts, completions, completion_ids)
@@ -155,18 +179,17 @@ class ChosenPrompts(_Trainer):  # type: ignore[misc]
             return rewards
 
         rollouts = [(row[ROW_COLUMN], len(tokens)) for row, tokens in zip(inputs, completion_ids, strict=True)]
-        self._batch_rows, lengths = np.array(gather_object(rollouts)).T
+        rows, lengths = np.array(gather_object(rollouts)).T
         rewards_per_function = np.array(rewards.tolist())
-        self._batch_rewards = weighted_rewards(rewards_per_function, np.array(self.reward_weights.tolist()))
+        total_rewards = weighted_rewards(rewards_per_function, np.array(self.reward_weights.tolist()))
 
-        success = self._batch_rewards
+        success = total_rewards
         if self.correctness is not None:
             success = rewards_per_function[:, self.reward_func_names.index(self.correctness)]
-        self.allocator.observe(self._batch_rows, success, lengths)
 
-        stats = self.allocator.stats()
-        for name in ("tried_prompts", "shuffling", "mixed_groups", "mixed_groups_if_shuffled"):
-            self._metrics["train"][f"allocator/{name}"].append(stats[name])
+        self._rollouts = Rollouts(rows, total_rewards, success, lengths)
+        if self._rule != RETRY:  # whose groups are complete only after the second round
+            self._observe(self._rollouts)
         return rewards
 
     def _save_checkpoint(self, model: Any, trial: Any) -> None:
@@ -203,10 +226,25 @@ class ChosenPrompts(_Trainer):  # type: ignore[misc]
 
     # Helpers
 
+    def _next_batch(self) -> LongArray:
+        return self.allocator.choose(self._prompts_per_batch())
+
+    def _observe(self, batch: Rollouts) -> None:
+        self.allocator.observe(batch.rows, batch.success, batch.lengths)
+        for name, value in self.allocator.stats().items():
+            if name in LOGGED_STATS:
+                self._metrics["train"][f"allocator/{name}"].append(value)
+
     def _prompts_per_batch(self) -> int:
         return int(self.args.generation_batch_size // self.num_generations)
 
     def _validate_settings(self) -> None:
+        if "rule" in self.allocator_options:
+            raise UserError(
+                "Expected no rule in allocator_options, since the mix-in sets it: use RetriedPrompts for retry, "
+                "UnequalGroups for knapsack_rl, or ChosenPrompts for value_per_token."
+            )
+
         dataset = self.train_dataset
         if not hasattr(dataset, "__len__") or not hasattr(dataset, "add_column"):
             raise UserError(
@@ -232,8 +270,8 @@ class UnequalGroups(ChosenPrompts):
     """A mix-in that gives TRL's GRPOTrainer the unequal groups of Knapsack RL. `num_generations` becomes their mean.
 
     A reward function that compares a prompt's completions must group them by its `prompt_row` argument, because a chunk
-    of `num_generations` completions can now mix prompts. TRL's completion tables still show the advantages of equal
-    groups. vLLM's server mode and a non-default `multi_objective_aggregation` are rejected before the first step.
+    of `num_generations` completions can now mix prompts. vLLM's server mode and a non-default
+    `multi_objective_aggregation` are rejected before the first step.
     """
 
     _rule = KNAPSACK_RL
@@ -256,21 +294,102 @@ class UnequalGroups(ChosenPrompts):
 
     def _generate_and_score_completions(self, inputs: list[dict[str, Any]]) -> Any:
         """Return TRL's output with the advantages of unequal groups."""
-        output = super()._generate_and_score_completions(inputs)
         if not self.model.training:
-            return output
+            return super()._generate_and_score_completions(inputs)
 
-        # The rewards cover all processes, but the output holds only this process's slice.
-        groups = group_advantages(self._batch_rewards, self._batch_rows, self.scale_rewards)
-        start = self.accelerator.process_index * len(inputs)
-        local_advantages = groups.advantages[start : start + len(inputs)]
+        output, rounds = self._generate_rounds(inputs)
+        batch = _join_rollouts(rounds)
+        groups = group_advantages(batch.rewards, batch.rows, self.scale_rewards)
+
+        # The rewards cover all processes, but the output holds only this process's slice of each round.
+        round_ends = np.cumsum([len(rollouts.rows) for rollouts in rounds])
+        local_advantages = np.concatenate([self._own_slice(part) for part in np.split(groups.advantages, round_ends)])
         output["advantages"] = output["advantages"].new_tensor(local_advantages.tolist())
+        self._logs["advantages"].extend(groups.advantages.tolist())  # displaces TRL's: the table holds one batch
 
-        _, group_sizes = np.unique(self._batch_rows, return_counts=True)
+        _, group_sizes = np.unique(batch.rows, return_counts=True)
         metrics = self._metrics["train"]
         metrics["frac_reward_zero_std"][-1] = float(groups.is_std_zero.mean())
         metrics["allocator/largest_group"].append(float(group_sizes.max()))
         return output
+
+    def _generate_rounds(self, inputs: list[dict[str, Any]]) -> tuple[Any, list[Rollouts]]:
+        """Return TRL's output for this process, and the rollouts of each round of generation."""
+        output = super()._generate_and_score_completions(inputs)
+        return output, [self._rollouts]
+
+    def _own_slice(self, values: Array) -> Array:
+        own_slice: Array = np.split(values, self.accelerator.num_processes)[self.accelerator.process_index]
+        return own_slice
+
+
+class RetriedPrompts(UnequalGroups):
+    """A mix-in with which TRL's GRPOTrainer gives each prompt two rollouts, and then retries those that failed both.
+
+    Both rounds add up to `generation_batch_size`, and a prompt's rollouts from both form one group. `num_generations`
+    only sets the length of an epoch. Reward functions are called once for each round. TRL's metrics of rewards and
+    lengths describe the first round, and those of the second are logged under `retry/`.
+
+    TRL needs equally many rollouts in each process. So with N processes, up to N - 1 rollouts move from the second
+    round to the first. Images are rejected before the first step, as is everything that `UnequalGroups` rejects.
+    """
+
+    num_generations: int
+    _rule = RETRY
+
+    def _next_batch(self) -> LongArray:
+        """Return a placeholder. The data loader reads ahead, but a first round must wait for the step before it."""
+        return np.zeros(self.args.generation_batch_size, np.int64)
+
+    def _generate_rounds(self, inputs: list[dict[str, Any]]) -> tuple[Any, list[Rollouts]]:
+        rows = self.allocator.choose(self._prompts_per_batch())
+        outputs = [self._generate_round(fill_up(rows, self.accelerator.num_processes))]
+        rounds = [self._rollouts]
+
+        retried_rows = self.allocator.retry(rows, self._rollouts.success[: len(rows)])
+        n_left = self.args.generation_batch_size - len(self._rollouts.rows)
+        if n_left > 0:
+            outputs.append(self._generate_second_round(thin_out(retried_rows, n_left)))
+            rounds.append(self._rollouts)
+
+        self._observe(_join_rollouts(rounds))
+        return join_outputs(outputs, self._tokenizer.pad_token_id), rounds
+
+    def _generate_round(self, rows: LongArray) -> Any:
+        inputs = [self.train_dataset[row] for row in self._own_slice(rows).tolist()]
+
+        # TRL cuts the rewards into chunks of `num_generations`, which need not divide a round.
+        num_generations = self.num_generations
+        self.num_generations = 1
+        try:
+            output, _ = super()._generate_rounds(inputs)
+        finally:
+            self.num_generations = num_generations
+        return output
+
+    def _generate_second_round(self, rows: LongArray) -> Any:
+        """Generate a round whose metrics are kept apart, since its prompts are the hard ones."""
+        metrics = self._metrics["train"]
+        self._metrics["train"] = defaultdict(list)
+        output = self._generate_round(rows)
+        round_metrics = self._metrics["train"]
+        self._metrics["train"] = metrics
+
+        metrics["num_tokens"] = round_metrics.pop("num_tokens")  # a running total
+        del round_metrics["frac_reward_zero_std"]  # has a meaning only for whole groups
+        for name, values in round_metrics.items():
+            metrics[f"retry/{name}"] += values
+        return output
+
+    def _validate_settings(self) -> None:
+        super()._validate_settings()
+        for column in IMAGE_COLUMNS:
+            if column in self.train_dataset.column_names:
+                raise UserError(f"Expected only text with RetriedPrompts, got a data set with the column {column!r}.")
+
+
+def _join_rollouts(rounds: list[Rollouts]) -> Rollouts:
+    return Rollouts._make(map(np.concatenate, zip(*rounds, strict=True)))
 
 
 def weighted_rewards(rewards_per_function: Array, weights: Array) -> Array:

@@ -23,7 +23,7 @@ the allocator's state, `global_step_N/allocator.npz`. `algorithm.filter_groups` 
 because it would hide groups of equal rewards from the allocator.
 
 For the unequal groups of Knapsack RL, set `allocator_options = {"rule": "knapsack_rl"}`. verl's advantages already
-allow them.
+allow them. The rule `retry` is rejected, because this mix-in generates only once in each step.
 
 Tested with verl 0.9.1, without a language model; see `trainer/ppo/v1/` in its source.
 """
@@ -35,7 +35,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from allocenv.tools.budget.allocator.allocator import KNAPSACK_RL, Allocator
+from allocenv.tools.budget.allocator.allocator import KNAPSACK_RL, RETRY, Allocator
 from allocenv.tools.budget.allocator.serialization import STATE_FILE
 from allocenv.utils.errors import UserError
 
@@ -68,6 +68,12 @@ class ChosenPrompts(_Trainer):  # type: ignore[misc]
 
     def _init_dataloader(self) -> None:
         """Load the data as verl does, check the settings, and create the allocator."""
+        if self.allocator_options.get("rule") == RETRY:
+            raise UserError(
+                "Expected another rule than retry, which generates twice in a step: in verl, the mix-in generates "
+                "once. Use retry in TRL or in your own loop."
+            )
+
         super()._init_dataloader()
 
         filter_groups = self.config.algorithm.get("filter_groups", None)

@@ -1,4 +1,4 @@
-"""The mix-ins in TRL's real GRPOTrainer: with a tiny random model, with SmolLM2, and in two processes."""
+"""The mix-ins in TRL's real GRPOTrainer: with a tiny random model, with SmolLM2, and in three processes."""
 
 import json
 import os
@@ -11,11 +11,12 @@ import numpy as np
 import pytest
 import torch
 
-from allocenv.tools.budget.trainers.trl import ChosenPrompts, UnequalGroups
+from allocenv.tools.budget.trainers.advantages import group_advantages
+from allocenv.tools.budget.trainers.trl import ChosenPrompts, RetriedPrompts, UnequalGroups
 from tests.support.paths import ROOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.trl, pytest.mark.filterwarnings("ignore"), pytest.mark.xdist_group("trl")]
-both_mixins = pytest.mark.parametrize("mixin", [ChosenPrompts, UnequalGroups])
+all_mixins = pytest.mark.parametrize("mixin", [ChosenPrompts, UnequalGroups, RetriedPrompts])
 
 PROCESS_TIMEOUT = 600  # seconds
 
@@ -69,7 +70,65 @@ def test_unequal_groups_get_their_own_advantages(training, tmp_path, caplog):
     assert caplog.text.count("not in chunks of num_generations") == 1
 
 
-@both_mixins
+def test_failed_prompts_are_retried_within_the_step_and_form_one_group(training, tmp_path):
+    rounds = []
+
+    def correct(question, **columns):
+        rounds.append((np.array(question), np.array(training.correct(question=question, **columns))))
+        return rounds[-1][1].tolist()
+
+    trainer = training.make_trainer(tmp_path, RetriedPrompts, correct, save_strategy="no", logging_steps=1)
+    trainer.train()
+
+    n_late_successes = 0
+    steps = zip(rounds[::2], rounds[1::2], trainer.batches, trainer.state.log_history[:-1], strict=True)
+    for (questions, rewards), (retried, later_rewards), batch, log in steps:
+        failed = set(questions) - set(questions[rewards == 1])
+        assert set(np.unique(questions, return_counts=True)[1]) == {2}
+        assert set(retried) <= (failed or set(questions))
+        assert len(questions) + len(retried) == 16
+
+        groups = group_advantages(np.append(rewards, later_rewards), np.append(questions, retried))
+        assert batch["advantages"] == pytest.approx(groups.advantages, abs=1e-5)
+        assert (log["reward"], log["retry/reward"]) == pytest.approx((rewards.mean(), later_rewards.mean()))
+        n_late_successes += len(failed & set(retried[later_rewards == 1]))
+
+    assert n_late_successes > 0
+    assert trainer.allocator.stats()["rollouts"] == 12 * 16
+    assert list(trainer._logs["advantages"]) == pytest.approx(trainer.batches[-1]["advantages"], abs=1e-5)
+
+
+def test_rounds_of_different_lengths_are_joined_as_if_they_were_generated_together(training, tmp_path):
+    prompts = [" ".join("1" * (1 + index)) for index in range(training.N_QUESTIONS)]
+    dataset = training.datasets.Dataset.from_dict({"prompt": prompts, "question": range(len(prompts))})
+    options = {"learning_rate": 0.0, "num_iterations": 2, "max_completion_length": 30, "save_strategy": "no"}
+    trainer = training.make_trainer(tmp_path, RetriedPrompts, dataset=dataset, **options)
+    trainer.train()
+
+    for batch, output in zip(trainer.batches, trainer.outputs, strict=True):
+        assert (output["prompt_mask"].sum(dim=1) - 1).tolist() == batch["questions"]
+        assert output["prompt_mask"][:, -1].all()
+        assert output["completion_mask"][:, 0].all()
+        assert output["num_items_in_batch"] == output["completion_mask"].sum()
+
+        tokens, mask = (
+            torch.hstack([output[f"prompt_{name}"], output[f"completion_{name}"]]) for name in ("ids", "mask")
+        )
+        is_generated = output["completion_mask"].bool()
+        expected, *_ = trainer._get_per_token_logps_and_entropies(trainer.model, tokens, mask, is_generated.shape[1])
+        torch.testing.assert_close(output["old_per_token_logps"][is_generated], expected[is_generated])
+
+
+def test_evaluation_has_one_round_of_equal_groups(training, tmp_path):
+    trainer = training.make_trainer(tmp_path, RetriedPrompts, max_steps=2, save_strategy="no")
+    trainer.train()
+    trainer.evaluate(trainer.train_dataset.select([0, 1]))
+
+    assert trainer.batches[-1]["questions"] == [0] * 4 + [1] * 4
+    assert trainer.allocator.stats()["rollouts"] == 2 * 16
+
+
+@all_mixins
 @pytest.mark.parametrize("step", [4, 6], ids=["between epochs", "within an epoch"])
 def test_a_resumed_run_continues_exactly(training, tmp_path, mixin, step):
     options = {"save_steps": 2, "max_steps": 10, "per_device_train_batch_size": 8, "gradient_accumulation_steps": 2}
@@ -83,45 +142,52 @@ def test_a_resumed_run_continues_exactly(training, tmp_path, mixin, step):
     np.testing.assert_equal(resumed.allocator.arrays(), whole.allocator.arrays())
 
 
-def test_smollm_is_killed_and_resumes_exactly(training, tmp_path):
-    options = {"load_model": training.smollm, **training.SMOLLM_OPTIONS}
+@pytest.mark.parametrize("mixin", [ChosenPrompts, RetriedPrompts])
+def test_smollm_is_killed_and_resumes_exactly(training, tmp_path, mixin):
+    options = {"mixin": mixin, "load_model": training.smollm, **training.SMOLLM_OPTIONS}
     try:
         whole = training.make_trainer(tmp_path / "whole", save_strategy="no", **options)
     except OSError as error:
         pytest.skip(f"needs {training.SMOLLM}: {error}")
     whole.train()
 
-    assert start_process(tmp_path / "killed", "smollm", 3).wait(PROCESS_TIMEOUT) == -signal.SIGKILL
+    assert start_process(tmp_path / "killed", "smollm", mixin.__name__, 3).wait(PROCESS_TIMEOUT) == -signal.SIGKILL
     resumed = training.make_trainer(tmp_path / "killed", save_strategy="no", **options)
     resumed.train(resume_from_checkpoint=True)
 
     assert any(any(batch["advantages"]) for batch in whole.batches)
+    for batch in whole.batches:
+        assert len(batch["questions"]) == training.SMOLLM_OPTIONS["per_device_train_batch_size"]
+        assert_advantages_cancel_within_groups(**batch)
     assert resumed.batches == whole.batches[2:]
     assert resumed.allocator.state_dict() == whole.allocator.state_dict()
     assert all(map(torch.equal, resumed.model.parameters(), whole.model.parameters()))
 
 
-def test_two_processes_share_each_batch_and_keep_their_allocators_equal(training, tmp_path):
+def test_three_processes_share_each_batch_and_keep_their_allocators_equal(training, tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
-    cluster = {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(port), "WORLD_SIZE": "2", "LOCAL_WORLD_SIZE": "2"}
+    cluster = {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(port), "WORLD_SIZE": "3", "LOCAL_WORLD_SIZE": "3"}
+    ranks = "012"  # with two processes, every first round would divide evenly
 
-    processes = [start_process(tmp_path, "tiny", RANK=rank, LOCAL_RANK=rank, **cluster) for rank in "01"]
+    processes = [start_process(tmp_path, "tiny", RANK=rank, LOCAL_RANK=rank, **cluster) for rank in ranks]
     try:
-        assert [process.wait(PROCESS_TIMEOUT) for process in processes] == [0, 0]
+        assert [process.wait(PROCESS_TIMEOUT) for process in processes] == [0, 0, 0]
     finally:
         for process in processes:
             process.kill()
 
-    for mixin, has_equal_groups in ((ChosenPrompts, True), (UnequalGroups, False)):
-        first, second = (json.loads((tmp_path / mixin.__name__ / f"process-{rank}.json").read_text()) for rank in "01")
-        np.testing.assert_equal(first["allocator"], second["allocator"])
-        assert json.loads(first["allocator"]["stats"])["rollouts"] == 12 * 32
+    for mixin, has_equal_groups in ((ChosenPrompts, True), (UnequalGroups, False), (RetriedPrompts, False)):
+        results = [json.loads((tmp_path / mixin.__name__ / f"process-{rank}.json").read_text()) for rank in ranks]
+        for result in results:
+            np.testing.assert_equal(result["allocator"], results[0]["allocator"])
+            assert json.loads(result["allocator"]["stats"])["rollouts"] == 12 * 48
+            assert {len(batch["advantages"]) for batch in result["batches"]} == {16}
 
         group_sizes = set()
-        for own, other in zip(first["batches"], second["batches"], strict=True):
-            questions = own["questions"] + other["questions"]
-            assert_advantages_cancel_within_groups(questions, own["advantages"] + other["advantages"])
+        for parts in zip(*(result["batches"] for result in results), strict=True):
+            questions = np.concatenate([part["questions"] for part in parts])
+            assert_advantages_cancel_within_groups(questions, np.concatenate([part["advantages"] for part in parts]))
             group_sizes |= set(np.unique(questions, return_counts=True)[1].tolist())
         assert (group_sizes == {4}) == has_equal_groups
 
@@ -133,6 +199,7 @@ def test_two_processes_share_each_batch_and_keep_their_allocators_equal(training
         ({"per_device_train_batch_size": 128}, {}, "at least 32 prompts"),
         ({"remove_unused_columns": True}, {}, "remove_unused_columns"),
         ({"mixin": UnequalGroups, "multi_objective_aggregation": "normalize_then_sum"}, {}, "sum_then_normalize"),
+        ({}, {"allocator_options": {"rule": "retry"}}, "use RetriedPrompts for retry"),
         ({}, {"correctness": "accuracy"}, "among correct, got 'accuracy'"),
         ({}, {"source_column": "kind"}, "among prompt, question, got 'kind'"),
     ],
@@ -144,6 +211,13 @@ def test_what_cannot_work_is_said_before_the_first_step(training, tmp_path, opti
     with pytest.raises(ValueError, match=message):
         trainer.train()
     assert trainer.batches == []
+
+
+def test_images_are_rejected_if_prompts_are_retried(training, tmp_path):
+    trainer = training.make_trainer(tmp_path, RetriedPrompts)
+    trainer.train_dataset = trainer.train_dataset.add_column("image", [None] * training.N_QUESTIONS)
+    with pytest.raises(ValueError, match="only text"):
+        trainer.train()
 
 
 def test_a_streaming_data_set_is_rejected(training, tmp_path):

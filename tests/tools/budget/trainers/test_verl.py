@@ -205,3 +205,10 @@ def test_a_checkpoint_holds_the_allocator(trainer_of):
 def test_what_cannot_work_is_said_before_the_first_step(trainer_of):
     with pytest.raises(ValueError, match="filter_groups"):
         trainer_of(options=["algorithm.filter_groups.enable=True", "algorithm.filter_groups.metric=acc"])
+
+
+def test_the_rule_that_generates_twice_is_refused():
+    trainer = ChosenPrompts()
+    trainer.allocator_options = {"rule": "retry"}
+    with pytest.raises(ValueError, match="another rule than retry"):
+        trainer._init_dataloader()
