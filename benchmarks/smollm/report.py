@@ -3,7 +3,7 @@
 python -m benchmarks.smollm.report
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 import numpy as np
 
@@ -14,6 +14,7 @@ from allocenv.evaluation.tables.text import markdown_grid
 from benchmarks.pages.marks import page_of, replace_table
 from benchmarks.smollm.runs import (
     LOW_RATE,
+    MAIN_PAIR,
     MAIN_RATE,
     METHODS_BY_RATE,
     MODEL,
@@ -35,26 +36,34 @@ ACCURACIES: dict[str, Callable[[Outcome], float]] = {
     "mean greedy": lambda outcome: float(np.mean(outcome.greedy)),
     "pass@8": lambda outcome: outcome.pass_at_8[-1],
 }
+RETRY_MEASURES: dict[str, Callable[[Outcome], float | None]] = {
+    "mean greedy": ACCURACIES["mean greedy"],
+    "final greedy": ACCURACIES["final greedy"],
+    "sampled": lambda outcome: outcome.sampled,
+    "pass@8": ACCURACIES["pass@8"],
+    "pass@8 at the best temperature": lambda outcome: outcome.tempered_pass_at_8,
+    "effective gradients": lambda outcome: outcome.effective_gradients,
+}
 
 
 class Comparison:
-    """The methods of one learning rate, on the seeds that all of them have finished."""
+    """Methods at one learning rate, by default all, on the seeds that all of them have finished."""
 
-    def __init__(self, outcomes: Mapping[Run, Outcome], rate: float) -> None:
+    def __init__(self, outcomes: Mapping[Run, Outcome], rate: float, methods: Sequence[str] = ()) -> None:
         self.outcomes = outcomes
         self.rate = rate
-        self.methods = METHODS_BY_RATE[rate]
+        self.methods = methods or METHODS_BY_RATE[rate]
         self.seeds = [
             seed
             for seed in sorted({run.seed for run in outcomes})
             if all(Run(method, rate, seed) in outcomes for method in self.methods)
         ]
 
-    def values(self, method: str, measure: Callable[[Outcome], float]) -> Array:
-        """Return a measure of the method's run with each seed."""
-        return np.array([measure(self.outcomes[Run(method, self.rate, seed)]) for seed in self.seeds])
+    def values(self, method: str, measure: Callable[[Outcome], float | None]) -> Array:
+        """Return a measure of the method's run with each seed; NaN where it was not measured."""
+        return np.array([measure(self.outcomes[Run(method, self.rate, seed)]) for seed in self.seeds], float)
 
-    def difference(self, method: str, reference: str, measure: Callable[[Outcome], float]) -> str:
+    def difference(self, method: str, reference: str, measure: Callable[[Outcome], float | None]) -> str:
         """Return the paired difference in accuracy, with its interval; nothing for the reference itself."""
         if method == reference:
             return ""
@@ -64,12 +73,42 @@ class Comparison:
 
     def footer(self) -> str:
         """Return the command, the seeds and the meaning of the intervals."""
-        commits = sorted({str(outcome.commit)[:8] for outcome in self.outcomes.values()})
+        runs = [Run(method, self.rate, seed) for method in self.methods for seed in self.seeds]
+        commits = sorted({str(self.outcomes[run].commit)[:8] for run in runs})
+        methods = "" if self.methods == METHODS_BY_RATE[self.rate] else f" --methods {' '.join(self.methods)}"
+        options = f"{methods} --rates {self.rate:g} --seeds {{{self.seeds[0]}..{self.seeds[-1]}}}"
         return (
-            f"At commit {', '.join(commits)}: `python -m benchmarks.smollm.run out/smollm`; {MODEL} on generated "
-            f"arithmetic; {N_STEPS * ROLLOUTS_PER_STEP:,} rollouts for each run; learning rate {self.rate:g}; "
-            f"{len(self.seeds)} seeds from {self.seeds[0]} on. ± is the paired 95% confidence interval (Student's t)."
+            f"At commit {' and '.join(commits)}: `python -m benchmarks.smollm.run out/smollm{options}`; {MODEL} on "
+            f"generated arithmetic; {N_STEPS * ROLLOUTS_PER_STEP:,} rollouts for each run; {len(self.seeds)} seeds. "
+            "± is the paired 95% confidence interval (Student's t)."
         )
+
+
+def retry_comparison() -> Comparison:
+    """Return `retry` and `equal_3` at the main rate, on the seeds for which both have all `RETRY_MEASURES`."""
+    outcomes = {run: outcome for run, outcome in read_runs(STORED_RUNS).items() if outcome.best_temperature}
+    return Comparison(outcomes, MAIN_RATE, MAIN_PAIR)
+
+
+def retry_table() -> str:
+    """Return the Markdown table of `retry` against `equal_3`, with its footer."""
+    comparison = retry_comparison()
+
+    rows = []
+    for name, measure in RETRY_MEASURES.items():
+        reference, retry = (100 * comparison.values(method, measure) for method in MAIN_PAIR)
+        points = difference_interval(retry - reference)
+        means = [f"{reference.mean():.1f}", f"{retry.mean():.1f}"]
+        relative = comparison.difference("retry", REFERENCE, measure)
+        rows.append([name, *means, f"{points.mean:+.1f} ± {points.margin:.1f}", relative])
+
+    temperatures = " and ".join(
+        f"{np.median(comparison.values(method, lambda outcome: outcome.best_temperature)):g} for {method}"
+        for method in MAIN_PAIR
+    )
+    legend = f"Each run's best temperature is chosen on its training questions; the median is {temperatures}."
+    headers = ["in percent", *MAIN_PAIR, "in points", f"vs. {REFERENCE}"]
+    return f"{markdown_grid(headers, rows)}\n\n{comparison.footer()} {legend}\n"
 
 
 def table(rate: float = MAIN_RATE) -> str:
@@ -100,13 +139,21 @@ def details_table() -> str:
     comparison = Comparison(read_runs(STORED_RUNS), MAIN_RATE)
     usual_value = comparison.values(USUAL_METHOD, lambda outcome: outcome.value).mean()
 
-    headers = ["method", f"final greedy vs. {USUAL_METHOD}", f"value / {USUAL_METHOD}", "mixed groups %", "CPU s"]
+    headers = [
+        "method",
+        f"final greedy vs. {USUAL_METHOD}",
+        f"value / {USUAL_METHOD}",
+        "mixed %",
+        "effective %",
+        "CPU s",
+    ]
     rows = [
         [
             method,
             comparison.difference(method, USUAL_METHOD, ACCURACIES["final greedy"]),
             f"{comparison.values(method, lambda outcome: outcome.value).mean() / usual_value:.2f}",
             f"{100 * comparison.values(method, lambda outcome: outcome.mixed_groups).mean():.1f}",
+            _percent(comparison.values(method, lambda outcome: outcome.effective_gradients).mean()),
             f"{comparison.values(method, lambda outcome: outcome.cpu_seconds).mean():.0f}",
         ]
         for method in comparison.methods
@@ -114,9 +161,18 @@ def details_table() -> str:
     return f"{markdown_grid(headers, rows)}\n"
 
 
+def _percent(fraction: float) -> str:
+    return "not stored" if np.isnan(fraction) else f"{100 * fraction:.1f}"
+
+
 def tables() -> dict[str, str]:
     """Return the tables by the names of their marks."""
-    return {"smollm": table(), "smollm-low-rate": table(LOW_RATE), "smollm-details": details_table()}
+    return {
+        "smollm-retry": retry_table(),
+        "smollm": table(),
+        "smollm-low-rate": table(LOW_RATE),
+        "smollm-details": details_table(),
+    }
 
 
 def main() -> None:

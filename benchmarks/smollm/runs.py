@@ -51,7 +51,7 @@ class Outcome(NamedTuple):
     cpu_seconds: float
     commit: str | None = None
 
-    # The runs of commit a7b8103d did not measure these.
+    # The stored runs of commit a7b8103d did not measure these. With equal groups, the first is `mixed_groups`.
     effective_gradients: float | None = None  # the share of rollouts that are in mixed groups
     sampled: float | None = None  # the final chance that one sample is right
     best_temperature: float | None = None  # for the final pass@8 on the training questions
