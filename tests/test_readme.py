@@ -14,7 +14,7 @@ from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.problems.registry import REGISTRY
 from benchmarks.leaderboard import run as leaderboard
-from benchmarks.pages import front_page, papers, readme_table, recorded_systems
+from benchmarks.pages import front_page, knapsack_claim, papers, readme_table, recorded_systems
 from benchmarks.pages.marks import ROOT, STORED, problem_pages, replace_table
 from benchmarks.pages.tables import stored_arguments, table_names, table_of
 from benchmarks.smollm import report as smollm
@@ -64,7 +64,7 @@ def objectives(results):
 def test_every_table_has_its_results():
     marked_names = re.findall(r"<!-- (\S+):start -->", PROBLEM_PAGES)
 
-    assert sorted(marked_names) == sorted([*table_names(), *smollm.tables()])
+    assert sorted(marked_names) == sorted([*table_names(), *smollm.tables(), knapsack_claim.TABLE_NAME])
     assert "vm-instances" in marked_names
 
 
@@ -177,6 +177,19 @@ def test_the_papers_methods_have_their_stored_results(rebuilds):
 
     # Online learners amplify the differences in rounding between processors.
     assert papers.measure(rebuilds)["costs"] == pytest.approx(stored["costs"], rel=0.05)
+
+
+def test_the_table_of_knapsack_rls_claim_is_what_the_stored_figures_give():
+    assert table_on_page(knapsack_claim.TABLE_NAME) == knapsack_claim.table()
+
+
+@pytest.mark.data
+@pytest.mark.slow
+def test_knapsack_rl_has_its_stored_figures_on_the_recorded_run():
+    stored = knapsack_claim.stored_figures()["grpo"]
+    for method, figures in knapsack_claim.measure("grpo").items():
+        for name, values in figures.items():
+            assert values == pytest.approx(stored[method][name], rel=1e-6)
 
 
 def test_the_leaderboard_has_every_seed_of_every_algorithm():
