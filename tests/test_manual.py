@@ -112,15 +112,15 @@ def test_the_python_on_a_page_of_results_runs(name):
 def test_the_allocators_training_loop_runs(tmp_path, monkeypatch):
     """The page's other blocks need TRL, with which a test marked `trl` trains, and verl, which needs a GPU."""
     monkeypatch.chdir(tmp_path)
-    loop, shuffling, _, _ = python_blocks(DOCS / "tools" / "allocator.md")
+    retrying, one_round, shuffling, _, _ = python_blocks(DOCS / "tools" / "allocator.md")
     dataset = np.array([(index % 2,) for index in range(500)], dtype=[("data_source", int)])
     trainer = {
         "generate": lambda prompts: ["an answer"] * len(prompts),
-        "reward": lambda completions: np.arange(len(completions)) % 2,
-        "update": lambda rows, rewards: None,
+        "reward": lambda completions: [float(index % 4 == 0) for index in range(len(completions))],
+        "update": lambda rows, completions, rewards: None,
     }
 
-    exec(loop + shuffling, {"dataset": dataset, "n_steps": 2, **trainer})
+    exec(retrying + one_round + shuffling, {"dataset": dataset, "n_steps": 2, **trainer})
 
     assert Path("allocator.npz").is_file()
 

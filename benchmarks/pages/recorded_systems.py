@@ -3,7 +3,7 @@
 python -m benchmarks.pages.recorded_systems                    # write them from the stored figures
 python -m benchmarks.pages.recorded_systems --rerun [NAME...]  # first evaluate again; this needs the real data
 
-The table of the language model is made from the runs of `benchmarks.smollm.run`, which are never repeated here.
+The tables of the language model are made from the runs of `benchmarks.smollm.run`, which are never repeated here.
 """
 
 import argparse
@@ -92,7 +92,7 @@ def tables() -> dict[str, str]:
     """Return each table with its footer, by the name of its marks."""
     stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))
     evaluated = {name: _table(evaluation, stored[name]) for name, evaluation in EVALUATIONS.items()}
-    return evaluated | {"smollm": smollm.table()}
+    return evaluated | {"smollm-retry": smollm.retry_table(), "smollm": smollm.table()}
 
 
 def agents_difference(name: str) -> tuple[Interval, float]:

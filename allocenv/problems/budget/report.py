@@ -37,8 +37,9 @@ CAPTION = (
 
 NON_SELECTING_METHODS = {*EQUAL_GROUP_SIZES, *UNEQUAL_GROUP_RULES, "random"}
 SELECTION_CAUTION = (
-    "Caution: a simulated log overrates the methods that select prompts. In real training of a small language model, "
-    "equal groups of 3 were at least as good, so try those first."
+    "Caution: try Allocator(rule='retry') first, which this simulation cannot express. In real training of a small "
+    "language model, it learned faster than equal groups of 3, and those were at least as good as selecting prompts. "
+    "A simulated log overrates the methods that select prompts."
 )
 
 
