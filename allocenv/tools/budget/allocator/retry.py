@@ -178,7 +178,8 @@ class RetryRule:
         n_of_earlier_sources = np.cumsum(counts) - counts
         offsets = self._starts[sources] + position[sources] - n_of_earlier_sources
         position[sources] += counts
-        return order[np.repeat(offsets, counts) + np.arange(counts.sum())]
+        rows: LongArray = order[np.repeat(offsets, counts) + np.arange(counts.sum())]
+        return rows
 
     def _record(self, success_rates: Array) -> None:
         records = self._records
