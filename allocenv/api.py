@@ -344,9 +344,10 @@ def watch(
     params: Mapping[str, Any] | None = None,
     **more_params: Any,
 ) -> Animation:
-    """Animate an agent beside the naive baseline. A notebook shows the result; elsewhere, call its `save`.
+    """Animate an agent's episode, beside a chart of its objective, the best heuristic's and the naive baseline's.
 
-    Both play up to 20 instances, and the animation shows the one whose difference is nearest to the mean.
+    All three play up to 20 instances, and the animation shows the one whose differences are nearest to the means.
+    A notebook shows the result; elsewhere, call its `save`.
 
     Args:
         problem: a run, or a folder of runs with one setting, whose best agent is shown. Or a problem, as for

@@ -5,7 +5,7 @@ from allocenv.agents.training.baselines import play_rule
 from allocenv.agents.training.validation import Validation
 from allocenv.core import Array, Problem
 from allocenv.core.instances.instance_sets import VALIDATION
-from allocenv.core.solving.replay import figures_along
+from allocenv.core.solving.replay import states_along
 from allocenv.core.solving.rollout import PlayedEpisode
 from allocenv.core.solving.solver import Solution
 from allocenv.problems.origins import origin_of
@@ -30,9 +30,11 @@ def _draw(validation: Validation, problem: Problem, episode: PlayedEpisode | Sol
     """Return the end of an episode as an image, [height, width, 3]; None if only its objective is known."""
     measurement = episode.measurement
     if measurement is None or len(episode.actions) > 0:
-        (figure,) = figures_along(problem, validation.instances[0], episode.actions, fractions=[1.0])
-    elif measurement.figures_at is not None:
-        (figure,) = measurement.figures_at([1.0])
+        *_, state = states_along(problem, validation.instances[0], episode.actions)
+        figure = problem.render_figure(state, 0)
+    elif measurement.moments is not None:
+        *_, last_moment = measurement.moments()
+        figure = last_moment.draw()
     else:
         return None
 

@@ -24,7 +24,7 @@ def watch_command(
     set_: options.Params = None,
     out: Annotated[Path | None, typer.Option(help="The GIF file (default: out/PROBLEM.gif).")] = None,
 ) -> None:
-    """Animate an agent beside the naive baseline, on a typical test instance."""
+    """Animate an agent's episode, beside a chart that compares it with the baselines."""
     if out is not None and out.suffix.lower() != ".gif":
         raise UserError(f"--out: expected a file name that ends in .gif, got {out}.")
 

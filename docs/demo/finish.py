@@ -19,7 +19,6 @@ from allocenv.problems.registry import usual_order
 from allocenv.utils.display.console import print_lines, report_console, summary_table
 
 N_TEST_INSTANCES = 20
-N_FRAMES = 6  # drawing is slow
 HEADERS = ("problem", "agent", "untrained", "after this demo", "pretrained")
 
 
@@ -43,9 +42,8 @@ def main(folder: Path) -> None:
     report = folder / "report.html"
 
     allocenv.evaluate(runs_folder, limit=N_TEST_INSTANCES, save=True, processes=1)
-    animation = allocenv.watch(runs_folder / "vm", frames=N_FRAMES, progress=False)
     with redirect_stdout(io.StringIO()):  # the report has these tables too
-        compare_folders([runs_folder], reference=None, html=report, markdown=None, latex=None, animation=animation)
+        compare_folders([runs_folder], reference=None, html=report, markdown=None, latex=None)
 
     runs = sorted(map(read_training, find_runs(runs_folder)), key=lambda run: usual_order(run.config.problem))
     rows = [[run.config.problem, run.config.agent, *scores_of(run)] for run in runs]

@@ -186,18 +186,18 @@ def test_the_finished_problems_are_shown_if_a_later_one_is_stopped(runs, monkeyp
 # Pictures
 
 
-def test_the_pictures_show_the_users_agent_beside_the_naive_baseline_although_others_are_better(runs, tmp_path, titles):
+def test_the_picture_shows_the_users_agent_with_its_baselines_although_others_are_better(runs, tmp_path, titles):
     results = allocenv.evaluate(runs / "budget", against="naive,heuristic,oracle_rates", limit=1, out=tmp_path)
 
     assert results.to_pandas().index[0] != "maskable_ppo"
-    assert titles == [
-        "maskable_ppo (your agent) on test-0; synthetic data",
-        "equal_8 (naive) on test-0; synthetic data",
-    ]
-    assert list(read_results(tmp_path).pictures) == ["picture.png", "baseline.png"]
+    assert titles == ["maskable_ppo (your agent) on test-0; synthetic data"]
+
+    ((file_name, caption),) = read_results(tmp_path).pictures.items()
+    assert file_name == "picture.png"
+    assert re.findall(r"for (\w+ \(.*?\))", caption)[1:] == ["value_per_token (best heuristic)", "equal_8 (naive)"]
 
 
-def test_the_pictures_are_taken_in_mid_episode(tmp_path, monkeypatch):
+def test_the_picture_is_taken_in_mid_episode(tmp_path, monkeypatch):
     moves_drawn = []
 
     def record_moves(problem, state, row):
@@ -222,7 +222,7 @@ def test_storage_draws_its_compiled_agent_and_its_baseline_which_takes_no_action
     (label,) = results.labels
 
     assert len(results.plan("maskable_ppo-seed0", label)) > 0
-    assert titles == [
-        f"maskable_ppo-seed0 (your agent) on {label}; synthetic data",
-        f"slow_only (naive) on {label}; synthetic data",
-    ]
+    assert titles == [f"maskable_ppo-seed0 (your agent) on {label}; synthetic data"]
+
+    allocenv.evaluate("storage", against="naive", limit=1, out=tmp_path / "naive", **SMALL_PARAMS["storage"])
+    assert titles[1].startswith("slow_only (naive) on ")

@@ -27,6 +27,12 @@ WASTED = "#f5dfa3"
 NEUTRAL = "#c5cad0"
 DARK = "#59636e"
 
+# In every chart that compares methods, a role has one look.
+AGENT_LINE: dict[str, Any] = {"color": GAINED, "linewidth": 2.4}
+HEURISTIC_LINE: dict[str, Any] = {"color": "#e8650a", "linewidth": 1.6, "linestyle": "--"}
+NAIVE_LINE: dict[str, Any] = {"color": "#747e89", "linewidth": 1.8, "linestyle": ":"}
+REFERENCE_LINE: dict[str, Any] = {"color": "#009e73", "linewidth": 1.6, "linestyle": "-."}  # any other opponent
+
 OUTLINE: dict[str, Any] = {"facecolor": "none", "edgecolor": DECIDED, "linewidth": 2.2, "zorder": 2, "clip_on": False}
 
 EPISODE_INCHES = (8.0, 4.8)

@@ -49,6 +49,27 @@ class Picture(NamedTuple):
     figure: "Figure"
 
 
+class Clock(NamedTuple):
+    """The horizontal axis of the chart on which the episodes of several methods are compared.
+
+    Args:
+        unit: what the clock counts, such as `migrations`.
+        read: (problem, a state with one row, the decisions so far) -> the time, and the objective so far as a cost.
+            None leaves the moment out, which it must not do at the end of an episode.
+    """
+
+    unit: str
+    read: Callable[[Any, State, int], tuple[float, float] | None]
+
+    @classmethod
+    def of_metric(cls, unit: str, metric: str) -> "Clock":
+        """Return the clock that one of the problem's metrics is."""
+        return cls(unit, lambda problem, state, _: (problem.metrics(state, 0)[metric], problem.cost(state, 0)))
+
+
+DECISIONS = Clock("decisions", lambda problem, state, n_decisions: (n_decisions, problem.cost(state, 0)))
+
+
 class Report(NamedTuple):
     """The ways in which a problem shapes its evaluations.
 
@@ -60,6 +81,7 @@ class Report(NamedTuple):
         excerpt: (instance) -> a short instance of the same kind, on which methods are compiled and checked for leakage.
         source: (instance) -> the name of the recording from which it was cut, if any. Intervals count each source once.
         curves: (state, row) -> series of numbers that describe a finished episode, for `draw`.
+        clock: the time over which `watch` and the report chart the objective. By default, it counts decisions.
         table: (problem, instances by label, rows) -> the problem's own columns.
         draw: (problem, rows) -> further pictures by file name.
         metric_labels: what the HTML report calls each metric, with its unit. By default it shows the metric's name.
@@ -86,3 +108,4 @@ class Report(NamedTuple):
     data_fault: Callable[[Any], str] = lambda problem: ""
     advice_caveat: str = ""
     more_data_hint: str = ""
+    clock: Clock = DECISIONS

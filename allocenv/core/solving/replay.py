@@ -1,7 +1,6 @@
 """Replaying a plan in the environment, which is the sole authority on its legality and its objective."""
 
-from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 import numpy as np
 
@@ -11,11 +10,8 @@ from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.solving import clock
 from allocenv.core.solving.plain_episode import PlainEpisode
 from allocenv.core.solving.solver import Replay, Solution
-from allocenv.core.types import Instance, IntArray
+from allocenv.core.types import Instance, IntArray, State
 from allocenv.utils.errors import UserError
-
-if TYPE_CHECKING:
-    from matplotlib.figure import Figure
 
 NO_PLAN = "it has found no valid plan"
 
@@ -32,20 +28,15 @@ def replay(problem: Problem, instance: Instance, actions: IntArray) -> Replay:
     return _replay_in_batch(problem, instance, actions)
 
 
-def figures_along(
-    problem: Problem, instance: Instance, actions: IntArray, fractions: Sequence[float]
-) -> Iterator["Figure"]:
-    """Yield a figure after each of these fractions of the actions [n, 2]. The fractions must not decrease."""
+def states_along(problem: Problem, instance: Instance, actions: IntArray) -> Iterator[State]:
+    """Yield the state at the start, and after each of the actions [n, 2]. It has one row, and changes in place."""
     batch = Batch(problem, 1)
     batch.load([instance])
+    yield batch.state
 
-    n_played = 0
-    for fraction in fractions:
-        n_actions = round(fraction * len(actions))
-        for action in actions[n_played:n_actions]:
-            batch.step(action[None])
-        n_played = n_actions
-        yield problem.render_figure(batch.state, 0)
+    for action in actions:
+        batch.step(action[None])
+        yield batch.state
 
 
 def _replay_in_batch(problem: Problem, instance: Instance, actions: IntArray) -> Replay:

@@ -16,6 +16,14 @@ ORACLE = "oracle_"  # name prefix for policies and solvers that see the future
 BOUND_TOLERANCE = 1e-9  # an objective this close to a lower bound is optimal
 
 
+class Moment(NamedTuple):
+    """A point of an episode that is being played again."""
+
+    time: float  # on the problem's `Clock`
+    cost: float  # the objective so far
+    draw: Callable[[], "Figure"]  # valid only until the episode goes on
+
+
 class Measurement(NamedTuple):
     """The result of a policy that runs inside the problem's simulator. It needs no replay of actions."""
 
@@ -23,7 +31,7 @@ class Measurement(NamedTuple):
     curves: Mapping[str, Sequence[float]]  # as `Report.curves`
     past: Array  # what happened before the part of the instance that `Problem.resample_future` changes
     total_reward: float | None = None  # the sum of the rewards that the environment gives for such an episode
-    figures_at: Callable[[Sequence[float]], Iterator["Figure"]] | None = None  # as `figures_along`, without actions
+    moments: Callable[[], Iterator[Moment]] | None = None  # plays the episode again, which has no actions to replay
 
 
 class Replay(NamedTuple):

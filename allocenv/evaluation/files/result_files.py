@@ -29,8 +29,7 @@ from allocenv.utils.validation import convert
 FORMAT = "allocenv-results-5"
 FILE = "results.json"
 PLANS = "plans.npz"
-PICTURE = "picture.png"  # an agent in mid-episode
-BASELINE_PICTURE = "baseline.png"  # the naive baseline, on the same instance
+PICTURE = "picture.png"  # an agent in mid-episode, beside a chart that compares it with the baselines
 
 # JSON has neither NaN nor infinity, so these values are stored as null.
 _NULL_VALUES = {

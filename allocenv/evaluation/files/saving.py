@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from allocenv.core.reporting.report import Picture
-from allocenv.evaluation.files.result_files import BASELINE_PICTURE, FILE, PICTURE, PLANS, write_results
+from allocenv.evaluation.files.result_files import FILE, PICTURE, PLANS, write_results
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.text import markdown_table
 from allocenv.utils.display.plotting import name_figure, to_png
@@ -16,9 +16,7 @@ from allocenv.utils.files.ownership import OutputFiles
 
 TABLE_FILE = "table.md"
 
-EVALUATION_FILES = OutputFiles(
-    FILE, '"allocenv-results-', ("rows.csv", "rows.parquet", PLANS, TABLE_FILE, PICTURE, BASELINE_PICTURE)
-)
+EVALUATION_FILES = OutputFiles(FILE, '"allocenv-results-', ("rows.csv", "rows.parquet", PLANS, TABLE_FILE, PICTURE))
 
 
 class PictureFile(NamedTuple):

@@ -7,11 +7,12 @@ from pathlib import Path
 
 import numpy as np
 
-from allocenv.core.reporting.report import Baselines, OwnTable, Report
+from allocenv.core.reporting.report import Baselines, Clock, OwnTable, Report
 from allocenv.core.reporting.rows import Column, Row
 from allocenv.core.solving.rollout import rollout
 from allocenv.problems.budget.instances.pool import Instance
 from allocenv.problems.budget.instances.recorded import SimulatedLog
+from allocenv.problems.budget.model import State
 from allocenv.problems.budget.problem import Budget
 from allocenv.problems.budget.readers.filters import FILTER_WARNING, FILTERED
 from allocenv.problems.budget.reward import GRPO_GROUP
@@ -96,6 +97,11 @@ def excerpt(instance: Instance) -> Instance:
     return instance._replace(pool=pool, passes=min(instance.passes, EXCERPT_PASSES))
 
 
+def read_clock(problem: Budget, state: State, n_decisions: int) -> tuple[float, float]:
+    """Return the percentage of the budget that is spent, and the cost so far. Tokens are what all methods share."""
+    return min(100 * state.spent.item(0) / state.budget.item(0), 100.0), problem.cost(state, 0)
+
+
 METRIC_LABELS = {
     "value": "total value of the groups",
     "mixed_groups": "groups with both outcomes (fraction)",
@@ -113,4 +119,5 @@ REPORT = Report(
     advice_caveat="Judging by the simulation alone",
     excerpt=excerpt,
     table=table,
+    clock=Clock("tokens, in % of the budget", read_clock),
 )

@@ -10,13 +10,13 @@ import numpy as np
 
 from allocenv.core.instances.supply import is_users_path, source_names
 from allocenv.core.reporting.charts import add_legend, panels, plot_lines
-from allocenv.core.reporting.report import Baselines, OwnTable, Picture, Report
+from allocenv.core.reporting.report import Baselines, Clock, OwnTable, Picture, Report
 from allocenv.core.reporting.rows import Column, Row, methods_of
 from allocenv.problems.storage.episode import BatchState
 from allocenv.problems.storage.instances.sets import Window, excerpt_of
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulator.devices import DEVICES
-from allocenv.problems.storage.simulator.metrics import LATENCY_CURVE, latency_curve
+from allocenv.problems.storage.simulator.metrics import LATENCY_CURVE, latency_curve, objective_so_far
 from allocenv.problems.storage.simulator.simulation import MIN_RELIABLE_REQUESTS
 from allocenv.problems.storage.solvers.online import ONLINE_LEARNERS
 from allocenv.problems.storage.solvers.registry import TUNED_HEAT, linear_weights_for
@@ -84,6 +84,16 @@ def episode_curves(state: BatchState, row: int) -> dict[str, list[float]]:
     """Return the mean latency over the measured requests of an episode."""
     progress = state.progress
     return latency_curve(progress.segment_latency[row], int(progress.end[row] - progress.measure_from[row]))
+
+
+def read_clock(problem: Storage, state: BatchState, n_decisions: int) -> tuple[float, float] | None:
+    """Return the measured requests so far, and their objective. The problem's `cost` also counts the future ones."""
+    begin = state.progress.measure_from.item(0)
+    if state.model.next_request.item(0) <= begin:
+        return None
+
+    cost_us = problem.metrics(state, 0)["cost_us"] * state.model.n_served.item(0)
+    return objective_so_far(state.model, cost_us, state.progress.end.item(0) - begin)
 
 
 def table(problem: Storage, windows: Mapping[str, Window], rows: Sequence[Row]) -> OwnTable:
@@ -246,6 +256,7 @@ REPORT = Report(
     excerpt=excerpt_of,
     source=lambda window: window.recording,
     curves=episode_curves,
+    clock=Clock("requests, after the warm-up", read_clock),
     table=table,
     draw=draw,
     more_data_hint="Take them from other disks or other weeks, since consecutive files count as one trace.",

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from allocenv.core.instances.supply import is_supplied
-from allocenv.core.reporting.report import Baselines, OwnTable, Report
+from allocenv.core.reporting.report import Baselines, Clock, OwnTable, Report
 from allocenv.core.reporting.rows import Column, Row, methods_of
 from allocenv.problems.task.instance import TaskInstance, find_impossible_tasks
 from allocenv.problems.task.instances.files import ASSUMED_HORIZON
@@ -206,6 +206,7 @@ REPORT = Report(
     baselines=baselines,
     notes=describe_rules,
     table=table,
+    clock=Clock.of_metric("time", "time"),
     metric_labels=METRIC_LABELS,
     outside_training=outside_training,
 )

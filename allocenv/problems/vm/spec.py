@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from allocenv.core.instances import origin
 from allocenv.core.instances.instance_sets import SAMPLED_SETS
-from allocenv.core.reporting.report import Baselines, Report
+from allocenv.core.reporting.report import Baselines, Clock, Report
 from allocenv.core.solving.solver import SolverSpec
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.vm.cluster.cluster import Cluster
@@ -80,6 +80,8 @@ SPEC = ProblemSpec(
     n_validation_instances=10,  # a step on 100 machines is slow, and the score varies little between clusters
     origins=ORIGINS,
     own_data=OWN_DATA,
-    report=Report(baselines=baselines, notes=notes, metric_labels=METRIC_LABELS),
+    report=Report(
+        baselines=baselines, notes=notes, metric_labels=METRIC_LABELS, clock=Clock.of_metric("migrations", "moves")
+    ),
     observation_rules={"look_ahead": LookAhead()},
 )

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from allocenv.core.reporting.report import Baselines, Report
+from allocenv.core.reporting.report import Baselines, Clock, Report
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.voting.evaluation.curves import METHODS
 from allocenv.problems.voting.instances.samples import Questions
@@ -50,6 +50,11 @@ SPEC = ProblemSpec(
     n_validation_instances=200,  # on fewer, luck can hide the rule's lead over the naive method, and there is no score
     origins=ORIGINS,
     own_data=OWN_DATA,
-    report=Report(baselines=lambda problem: BASELINES, notes=notes, metric_labels=METRIC_LABELS),
+    report=Report(
+        baselines=lambda problem: BASELINES,
+        notes=notes,
+        metric_labels=METRIC_LABELS,
+        clock=Clock.of_metric("samples per question", "samples"),
+    ),
     catalogue={"Methods of `evaluate voting-curves`": {name: method.description for name, method in METHODS.items()}},
 )

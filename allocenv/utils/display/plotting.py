@@ -55,19 +55,20 @@ def to_pixels(figure: "Figure") -> NDArray[np.uint8]:
     from matplotlib.backends.backend_agg import FigureCanvasAgg
 
     canvas = FigureCanvasAgg(figure)
-    canvas.draw()  # type: ignore[no-untyped-call]
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # names may have characters that the font lacks
+        canvas.draw()  # type: ignore[no-untyped-call]
     rgba = np.asarray(canvas.buffer_rgba())  # type: ignore[no-untyped-call]
     return rgba[..., :3].copy()
 
 
-def share_scales(figures: Sequence["Figure"]) -> None:
-    """Give one scale to all axes that have the same label and start at zero, so that bars can be compared."""
-    scales = [axis for figure in figures for axes in figure.axes for axis in (axes.xaxis, axes.yaxis)]
-    scales = [axis for axis in scales if axis.get_label_text() and axis.get_view_interval()[0] == 0]
+def pixels_to_png(image: NDArray[np.uint8]) -> bytes:
+    """Return an image, [height, width, 3], as the content of a PNG file."""
+    from PIL import Image
 
-    for axis in scales:
-        peers = [other for other in scales if other.get_label_text() == axis.get_label_text()]
-        axis.set_view_interval(0, max(other.get_view_interval()[1] for other in peers))
+    buffer = io.BytesIO()
+    Image.fromarray(image).save(buffer, "PNG")
+    return buffer.getvalue()
 
 
 def side_by_side(images: Sequence[NDArray[np.uint8]]) -> NDArray[np.uint8]:

@@ -12,7 +12,7 @@ from matplotlib.figure import Figure
 from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.evaluation import kinds
-from allocenv.evaluation.files.result_files import BASELINE_PICTURE, PICTURE
+from allocenv.evaluation.files.result_files import PICTURE
 from allocenv.evaluation.report.charts import CurveGroup, LearningCurve
 from allocenv.evaluation.report.html import SavedEvaluation, render_report
 from allocenv.evaluation.results import Results
@@ -112,7 +112,7 @@ def random_results(problem, seed):
         warnings={"peek": "READS THE FUTURE"},
         fingerprints={label: f"{index:016x}" for index, label in enumerate(labels)},
         provenance={"command": f"allocenv evaluate {problem}", "machine": "2 x something", "seed": 0},
-        pictures={PICTURE: "The agent on i0.", BASELINE_PICTURE: "The rule on i0."},
+        pictures={PICTURE: "The agent on i0."},
     )
 
 
@@ -120,8 +120,7 @@ def random_results(problem, seed):
 def report(tmp_path_factory):
     """The file of a report on four evaluations and one training run."""
     folder = tmp_path_factory.mktemp("report")
-    for name in (PICTURE, BASELINE_PICTURE):
-        Figure(figsize=(6, 3)).savefig(folder / name)
+    Figure(figsize=(6, 3)).savefig(folder / PICTURE)
 
     evaluations = [SavedEvaluation(random_results(problem, seed), folder) for seed, problem in enumerate(PROBLEMS)]
     costs = np.array([[0.5], [0.4], [0.35]])
@@ -153,11 +152,11 @@ def test_the_report_contains_the_results(report):
     assert "<b>" not in html
     assert html.count("<svg") == N_CHARTS
     assert ">100,000<" in html
-    assert html.count("<img alt=") == 2 * len(PROBLEMS)
+    assert html.count("<img alt=") == len(PROBLEMS)
 
 
 @pytest.mark.slow
-def test_a_problem_shows_its_curve_and_the_two_episodes_and_folds_the_rest_away(report):
+def test_a_problem_shows_its_curve_and_one_episode_and_folds_the_rest_away(report):
     html = report.read_text("utf-8")
     unfolded = re.sub(r"<details.*?</details>", "", html, flags=re.S)
     summary, vm, *others = re.findall(r"<section.*?</section>", unfolded, re.S)
@@ -165,7 +164,7 @@ def test_a_problem_shows_its_curve_and_the_two_episodes_and_folds_the_rest_away(
     assert ">Summary</h2>" in summary
     assert vm.count("<svg") == 1
     assert "training steps" in vm
-    assert re.findall(r'<img alt="(.*?)"', vm) == ["The agent on i0.", "The rule on i0."]
+    assert re.findall(r'<img alt="(.*?)"', vm) == ["The agent on i0."]
     assert [section.count("<svg") for section in others] == [0] * (len(PROBLEMS) - 1)
 
     checksum = f"i1 {1:016x}"

@@ -1,4 +1,4 @@
-"""`watch` animates an agent beside the naive baseline, on a typical instance, and needs no options."""
+"""`watch` animates an agent on a typical instance, beside a chart that compares it with its baselines."""
 
 import io
 from functools import partial
@@ -7,15 +7,17 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from matplotlib.figure import Figure
 from PIL import Image, ImageSequence
 
 import allocenv
+from allocenv.core.reporting.charts import AGENT_LINE, HEURISTIC_LINE, NAIVE_LINE
 from allocenv.core.reporting.rows import Row
-from allocenv.evaluation.report.html import render_report
-from allocenv.evaluation.running import watching
+from allocenv.evaluation.running import drawing
 from allocenv.evaluation.running.drawing import typical_rows
+from allocenv.evaluation.running.objective_chart import INCHES, ObjectiveChart
 from allocenv.problems.registry import built_in_names
-from allocenv.utils.display.plotting import name_figure
+from allocenv.utils.display.plotting import DPI, name_figure
 from tests.support.own_files import copy_own_files
 from tests.support.training import SHORT_TRAINING, SMALL_PARAMS
 
@@ -29,17 +31,37 @@ def titles(monkeypatch, tmp_path):
         recorded.append(title)
         name_figure(figure, title)
 
-    monkeypatch.setattr(watching, "name_figure", record)
+    monkeypatch.setattr(drawing, "name_figure", record)
     monkeypatch.setattr(allocenv, "watch", partial(allocenv.watch, frames=3))
     monkeypatch.chdir(tmp_path)
     return recorded
 
 
+@pytest.fixture
+def charts(monkeypatch):
+    """The charts that are drawn, each with its `lines` and the `moments` at which its cursor has stood."""
+    recorded = []
+
+    class RecordedChart(ObjectiveChart):
+        def __init__(self, lines, *arguments):
+            super().__init__(lines, *arguments)
+            self.lines = lines
+            self.moments = []
+            recorded.append(self)
+
+        def pixels_at(self, time, cost):
+            self.moments.append((time, cost))
+            return super().pixels_at(time, cost)
+
+    monkeypatch.setattr(drawing, "ObjectiveChart", RecordedChart)
+    return recorded
+
+
 def halves_of(gif):
-    """Return the left half of each frame, and the right half of each."""
+    """Return the picture of each frame, and the chart of each."""
     with Image.open(io.BytesIO(gif)) as image:
         frames = [np.array(frame.convert("L"), dtype=int) for frame in ImageSequence.Iterator(image)]
-    return np.split(np.array(frames), 2, axis=2)
+    return np.split(np.array(frames), [-round(INCHES[0] * DPI)], axis=2)
 
 
 def row_of(method, instance, objective, legal=True):
@@ -52,7 +74,7 @@ def test_an_easy_instance_with_the_mean_gain_but_a_huge_percentage_is_not_typica
     rows = [row_of("agent", label, sign * own) for label, (own, _) in costs.items()]
     rows += [row_of("naive", label, sign * other) for label, (_, other) in costs.items()]
 
-    assert typical_rows(rows, "agent", "naive")[0].instance == "usual"
+    assert typical_rows(rows, "agent", ["naive"])[0].instance == "usual"
 
 
 def test_the_instance_is_neither_the_best_case_nor_one_of_many_ties():
@@ -60,26 +82,63 @@ def test_the_instance_is_neither_the_best_case_nor_one_of_many_ties():
     rows = [row_of("agent", label, own) for label, (own, _) in costs.items()]
     rows += [row_of("naive", label, other) for label, (_, other) in costs.items()]
 
-    assert typical_rows(rows, "agent", "naive") == [row for row in rows if row.instance == "c"]
+    assert typical_rows(rows, "agent", ["naive"]) == [row for row in rows if row.instance == "c"]
+
+
+def test_the_instance_is_typical_against_the_heuristic_too():
+    costs = {"lucky": (50, 56, 100), "unlucky": (50, 48, 100), "usual": (50, 52, 101), "easy": (50, 52, 99)}
+    rows = [
+        row_of(method, label, cost)
+        for label, of_instance in costs.items()
+        for method, cost in zip(("agent", "rule", "naive"), of_instance, strict=True)
+    ]
+    rows += [row_of(method, "far", cost) for method, cost in (("agent", 50), ("rule", 52), ("naive", 90))]
+    rows += [row_of(method, "near", cost) for method, cost in (("agent", 50), ("rule", 52), ("naive", 110))]
+
+    assert typical_rows(rows, "agent", ["naive"])[0].instance == "lucky"
+    assert typical_rows(rows, "agent", ["rule", "naive"])[0].instance in ("usual", "easy")
 
 
 def test_a_baseline_without_a_valid_episode_is_left_out():
     rows = [row_of("agent", "a", 1), row_of("naive", "a", 0, legal=False)]
 
-    assert typical_rows(rows, "agent", "naive") == rows[:1]
+    assert typical_rows(rows, "agent", ["naive"]) == rows[:1]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", built_in_names())
-def test_both_episodes_of_every_problem_move_on_in_each_frame(name, titles):
+def test_the_picture_and_the_chart_of_every_problem_move_on_in_each_frame(name, titles, charts):
     small_params = SMALL_PARAMS | {"vm": {"max_moves": 4}}  # on a few machines, greedy hardly moves
     animation = allocenv.watch(name, params=small_params[name.partition("/")[0]])
 
     assert titles[0].startswith("The pretrained agent on ")
-    assert " (naive) on " in titles[1]
     for frames in halves_of(animation.gif):
         assert len(frames) == 3
         assert all(np.abs(before - after).max() > 100 for before, after in pairwise(frames))
+
+    (chart,) = charts
+    assert [line.style for line in chart.lines] == [AGENT_LINE, HEURISTIC_LINE, NAIVE_LINE]
+    for line in chart.lines:
+        method, _, result = line.label.partition(": ends at ")
+        assert f"{result} for {method}" in animation.caption
+        assert chart.objective.natural(line.costs[-1]) == pytest.approx(float(result), rel=1e-3, abs=1e-4)
+        assert (np.diff(line.times) >= 0).all()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("name", "metric"), [("vm", "moves"), ("task", "time")])
+def test_the_cursor_stands_at_the_moment_that_the_picture_shows(name, metric, charts, monkeypatch):
+    pictured = []
+
+    def record_moment(problem, state, row):
+        pictured.append((problem.metrics(state, row)[metric], problem.cost(state, row)))
+        return Figure()
+
+    monkeypatch.setattr(allocenv.PROBLEMS[name], "render_figure", record_moment)
+    allocenv.watch(name, params=SMALL_PARAMS[name])
+
+    assert len(set(pictured)) > 1
+    assert charts[0].moments == pictured
 
 
 @pytest.mark.slow
@@ -98,10 +157,10 @@ def test_the_command_shows_a_run_and_names_its_file(succeeds, titles):
 def test_a_problem_without_a_pretrained_agent_shows_its_best_heuristic(succeeds, titles, tmp_path, monkeypatch):
     copy_own_files(tmp_path, monkeypatch)
 
-    succeeds("watch", "packing:Packing")
+    out = succeeds("watch", "packing:Packing")
 
-    assert "(heuristic)" in titles[0]
-    assert titles[1].startswith("random (naive)")
+    assert "(best heuristic)" in titles[0]
+    assert "random (naive)" in " ".join(out.split())
     assert Path("out/packing-Packing.gif").is_file()
 
 
@@ -125,9 +184,8 @@ def test_the_command_writes_only_a_gif(fails):
     assert "ends in .gif" in fails("watch", "vm", "--out", "notes.txt")
 
 
-def test_a_notebook_and_a_report_show_the_animation_with_its_caption():
+def test_a_notebook_shows_the_animation_with_its_caption():
     animation = allocenv.Animation("vm", "<mine> wins", b"GIF89a")
 
-    for page in (animation._repr_html_(), render_report([], animation=animation)):
-        assert 'src="data:image/gif;base64,R0lGODlh"' in page
-        assert "&lt;mine&gt; wins" in page
+    assert 'src="data:image/gif;base64,R0lGODlh"' in animation._repr_html_()
+    assert "&lt;mine&gt; wins" in animation._repr_html_()

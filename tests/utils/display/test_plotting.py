@@ -1,10 +1,10 @@
-"""Titles and scales of pictures."""
+"""Titles of pictures."""
 
 import numpy as np
 from matplotlib.figure import Figure
 
 from allocenv.core.reporting.charts import add_panel, episode_figure
-from allocenv.utils.display.plotting import name_figure, share_scales, to_pixels
+from allocenv.utils.display.plotting import name_figure, to_pixels
 
 
 def test_a_title_gets_a_band_of_its_own_above_a_picture_with_fixed_margins() -> None:
@@ -26,24 +26,3 @@ def test_a_title_keeps_the_one_that_a_figure_already_has() -> None:
     name_figure(figure, "two_stage")
 
     assert figure.get_suptitle() == "two_stage\nThree shelves"
-
-
-def test_only_bars_of_the_same_quantity_get_the_same_scale() -> None:
-    limits = [("groups", (0, 4)), ("groups", (0, 24)), ("rollouts", (0, 8)), ("groups", (9, 0))]
-    figures = [Figure() for _ in limits]
-    for figure, (label, ends) in zip(figures, limits, strict=True):
-        figure.add_subplot(ylabel=label, ylim=ends)
-
-    share_scales(figures)
-
-    assert [figure.axes[0].get_ylim() for figure in figures] == [(0, 24), (0, 24), (0, 8), (9, 0)]
-
-
-def test_two_schedules_get_the_same_time_axis() -> None:
-    figures = [Figure(), Figure()]
-    for figure, makespan in zip(figures, (22, 24), strict=True):
-        figure.add_subplot(xlabel="time", xlim=(0, makespan))
-
-    share_scales(figures)
-
-    assert [figure.axes[0].get_xlim() for figure in figures] == [(0, 24), (0, 24)]

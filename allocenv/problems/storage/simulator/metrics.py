@@ -12,6 +12,7 @@ from allocenv.problems.storage.simulator.trace import Trace
 
 N_SEGMENTS = 64  # the latency curve has a mean for each of this many segments of the measured requests
 LATENCY_CURVE = "latency_us"
+MIN_CHARTED_SHARE = 0.05  # of the measured requests
 
 # Latencies are counted in a histogram with logarithmic levels, so percentiles are accurate to about 1%.
 LEVELS_PER_OCTAVE = 32
@@ -70,6 +71,17 @@ def measured_metrics(
         "demoted": float(state.n_demoted.item(row)),
         "load": _load(trace, system, state, row),
     }
+
+
+def objective_so_far(state: State, cost_us: float, n_measured: int) -> tuple[float, float] | None:
+    """Return how many of the measured requests the first row has served, and the objective of those, given their cost.
+
+    Return None for the first few, whose mean is so erratic that it would set the scale of a chart.
+    """
+    n_served = state.n_served.item(0)
+    if n_served < MIN_CHARTED_SHARE * n_measured:
+        return None
+    return n_served, cost_us / state.fast_only_latency.item(0)
 
 
 def _percentile_us(latency_counts: IntArray | LongArray, fraction: float) -> float:

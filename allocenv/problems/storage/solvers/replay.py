@@ -1,14 +1,15 @@
 """Policies that replay a trace in compiled code, as methods of the common evaluation."""
 
-from collections.abc import Callable, Iterator, Sequence
+import math
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 import numpy as np
 
 from allocenv.core.solving.rollout import SimulatedPolicy
-from allocenv.core.solving.solver import Measurement
+from allocenv.core.solving.solver import Measurement, Moment
 from allocenv.problems.storage.episode import slow_only_latency_us
 from allocenv.problems.storage.instances.sets import Window
 from allocenv.problems.storage.problem import Storage
@@ -18,6 +19,7 @@ from allocenv.problems.storage.simulator.metrics import (
     count_latencies,
     latency_curve,
     measured_metrics,
+    objective_so_far,
     segments_of,
 )
 from allocenv.problems.storage.simulator.prefetch import with_room_to_prefetch
@@ -26,8 +28,7 @@ from allocenv.problems.storage.simulator.system import System
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.errors import UserError
 
-if TYPE_CHECKING:
-    from matplotlib.figure import Figure
+N_MOMENTS = 400
 
 #: (trace, system, seed) -> a policy for one replay. It may train on the first half of the trace.
 ReplayerFactory: TypeAlias = Callable[[Trace, System, int], Replayer]
@@ -72,7 +73,7 @@ class ReplayPolicy(SimulatedPolicy):
             curves=latency_curve(segment_latency, len(latencies)),
             past=simulation.latency[: window.future_from],
             total_reward=saved_us / simulation.system.devices[-1].random_read_us,
-            figures_at=partial(self._figures_at, problem, window),
+            moments=partial(self._moments, problem, window),
         )
 
     def simulated_trace(self, trace: Trace, system: System) -> Trace:
@@ -86,16 +87,18 @@ class ReplayPolicy(SimulatedPolicy):
         replayer = self.make(trace, system, self.seed)
         return Simulation(trace, system, self.seed), replayer
 
-    def _figures_at(self, problem: Storage, window: Window, fractions: Sequence[float]) -> Iterator["Figure"]:
-        """Serve the window again, and yield a figure after each of these fractions of its requests."""
+    def _moments(self, problem: Storage, window: Window) -> Iterator[Moment]:
+        """Serve the window again, and yield evenly spaced moments of its measured part."""
         simulation, replayer = self._start(problem, window)
-        is_migration = problem.mode == "migration"
+        state = simulation.state
+        draw = partial(render_figure, simulation.trace.requests, state, 0, window.end, problem.mode == "migration")
 
-        for fraction in fractions:
-            n_requests = round(fraction * window.end)
-            if simulation.next_request <= window.measure_from < n_requests:
-                simulation.run(replayer, window.measure_from - simulation.next_request)
-                simulation.measure_from_here()
+        simulation.run(replayer, window.measure_from)
+        simulation.measure_from_here()
 
-            simulation.run(replayer, n_requests - simulation.next_request)
-            yield render_figure(simulation.trace.requests, simulation.state, 0, window.end, is_migration)
+        n_measured = window.end - window.measure_from
+        while simulation.next_request < window.end:
+            simulation.run(replayer, math.ceil(n_measured / N_MOMENTS))
+            wear_us = simulation.compiled_system.wear_us * int(simulation.pages_written[0])
+            if reading := objective_so_far(state, float(state.latency[0]) + wear_us, n_measured):
+                yield Moment(*reading, draw)
