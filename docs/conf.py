@@ -37,14 +37,7 @@ autodoc_member_order = "bysource"
 autodoc_typehints = "none"
 default_role = "code"
 
-TITLES = {
-    "vm": "VM rescheduling",
-    "storage": "Hybrid storage",
-    "task": "Task allocation",
-    "missions": "Missions",
-    "budget": "Reasoning budget",
-    "voting": "Voting",
-}
+TITLES = {name: entry.title for name, entry in REGISTRY.items()}
 PROBLEM_OF_PAGE = {f"allocenv/problems/{name}/README": name for name in REGISTRY}
 
 TOOLS = ("plan_vm", "plan_storage", "plan_missions", "allocator", "vote")

@@ -47,6 +47,7 @@ class Form(NamedTuple):
 class BuiltInProblem(NamedTuple):
     """A registry entry. Classes and specs are given as `module:name`, so that listing them imports nothing."""
 
+    title: str  # the full name
     class_path: str
     spec_path: str
     env_name: str  # the Gymnasium id, without the namespace
@@ -62,12 +63,14 @@ class BuiltInProblem(NamedTuple):
 
 REGISTRY = {
     "vm": BuiltInProblem(
+        title="VM rescheduling",
         class_path="allocenv.problems.vm.problem:VMRescheduling",
         spec_path="allocenv.problems.vm.spec:SPEC",
         env_name="VMRescheduling-v5",
         summary="Migrate a few VMs so that the free cores come in usable chunks.",
     ),
     "storage": BuiltInProblem(
+        title="Hybrid storage",
         class_path="allocenv.problems.storage.problem:Storage",
         spec_path="allocenv.problems.storage.spec:SPEC",
         env_name="HybridStorage-v6",
@@ -77,6 +80,7 @@ REGISTRY = {
         },
     ),
     "task": BuiltInProblem(
+        title="Task allocation",
         class_path="allocenv.problems.task.problem:TaskAllocation",
         spec_path="allocenv.problems.task.spec:SPEC",
         env_name="TaskAllocation-v2",
@@ -84,6 +88,7 @@ REGISTRY = {
         forms={"members": Form("TaskMembers-v0", {"action": "member"}, "Form each team one member at a time.")},
     ),
     "missions": BuiltInProblem(
+        title="Missions",
         class_path="allocenv.problems.missions.problem:Missions",
         spec_path="allocenv.problems.missions.spec:SPEC",
         env_name="MissionScheduling-v4",
@@ -91,12 +96,14 @@ REGISTRY = {
         listed_under="task",
     ),
     "budget": BuiltInProblem(
+        title="Reasoning budget",
         class_path="allocenv.problems.budget.problem:Budget",
         spec_path="allocenv.problems.budget.spec:SPEC",
         env_name="RolloutBudget-v3",
         summary="Choose the prompts on which a GRPO trainer spends its rollouts.",
     ),
     "voting": BuiltInProblem(
+        title="Voting",
         class_path="allocenv.problems.voting.problem:Voting",
         spec_path="allocenv.problems.voting.spec:SPEC",
         env_name="Voting-v3",
@@ -205,6 +212,14 @@ def form_name(problem: str, params: Mapping[str, Any]) -> str:
 def built_in_names() -> list[str]:
     """Return the names of the built-in problems, each followed by those of its forms."""
     return [problem + ending for problem in REGISTRY for ending in ("", *_forms(problem))]
+
+
+def full_name(label: str) -> str:
+    """Return a label such as `vm` or `storage/migration` with the title of its problem, if that is built in."""
+    name, *details = re.split(r"[/-]|: | (?=\[)", label, maxsplit=1)
+    if name not in REGISTRY:
+        return label
+    return ", ".join([REGISTRY[name].title, *details])
 
 
 def usual_order(name: str) -> int:

@@ -87,7 +87,7 @@ def test_only_runs_with_the_same_baselines_share_a_chart(tiny, tmp_path):
     groups = learning_curves(runs)
 
     assert [(group.curves[0].n_seeds, group.baselines["look_ahead"]) for group in groups] == [(2, 0.4), (1, 0.3)]
-    assert render_report([], groups).count("<svg") == 2 * 2  # by decisions and by minutes
+    assert render_report([], groups).count(">look_ahead<") == 2 * 2  # two panels, by decisions and by minutes
 
 
 def run_with(config, seed, gain_by_decisions, is_finished=True, **other_baselines):
@@ -176,10 +176,9 @@ def test_plot_curves_draws_each_setting_of_a_result_or_a_folder_with_its_rule(ti
         figure = allocenv.plot_curves(runs)
         pyplot.close(figure)
 
-        assert len(figure.subfigs) == 2
-        for panel, run in zip(figure.subfigs, result.runs, strict=True):
+        for panel, run in zip(figure.axes, result.runs, strict=True):
             training = read_training(run.folder)
-            heights = {line.get_label(): line.get_ydata()[-1] for line in panel.axes[0].lines}
+            heights = {line.get_label(): line.get_ydata()[-1] for line in panel.lines}
             assert heights[run.folder.name] == training.evaluations[-1].objective
             assert heights["look_ahead (best heuristic)"] == training.baselines["look_ahead"]
 

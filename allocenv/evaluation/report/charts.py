@@ -2,40 +2,48 @@
 
 The learning curves are also drawn as a PDF, and for notebooks.
 
-The palette is Okabe and Ito's (2008), which colour-blind readers can distinguish. The markers differ as well.
+For colour-blind readers, the markers of the methods differ too, and learning curves are named where they end.
 """
 
 import itertools
+import math
 import re
 import warnings
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from io import BytesIO, StringIO
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
 
 import numpy as np
 
 from allocenv.core import Array
+from allocenv.core.reporting.charts import AGENT_LINE, HEURISTIC_LINE, NAIVE_LINE
 from allocenv.core.reporting.score import LOWEST_DRAWN_SCORE, ObjectiveLabel, Scale
 from allocenv.core.reporting.statistics import Interval, margin_of_error, performance_profile
+from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.summary import PERCENT, MethodSummary, gap_unit, gaps, mean_gap, row_gaps
 from allocenv.evaluation.results import Results
+from allocenv.problems.registry import full_name
 from allocenv.utils.display.escaping import chart_text
+from allocenv.utils.display.spelling import shortest_names
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.axis import Axis
-    from matplotlib.figure import Figure, FigureBase
+    from matplotlib.figure import Figure
 
-COLOURS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#8c8c8c", "#7a5fb5")
-HEURISTIC_STYLE = 2  # the index of green
+# None of these resembles the colour of the best heuristic, or that of the naive baseline.
+COLOURS = (AGENT_LINE["color"], "#009e73", "#cc79a7", "#56b4e9", "#7a5fb5", "#999933", "#aa3377", "#8c6d31")
 MARKERS = ("o", "s", "^", "D", "v", "P", "X", "*")
-BASELINE_DASHES = (":", "--", "-.", (0, (1, 4)), (0, (9, 3)), (0, (6, 2, 1, 2, 1, 2)))
+OTHER_BASELINE_LINE = {"linewidth": 1.0, "linestyle": "-."}
 TEXT_COLOUR = "#010203"  # a placeholder that `_to_svg` replaces with the page's text colour
 
 FIGURE_INCHES = (7.2, 3.6)
+PANEL_INCHES = (4.8, 2.3)  # of each of several learning curves
+PANEL_MARGIN_INCHES = 0.9  # the part of that height which the title and the ticks take
+LABEL_INCHES = 0.3  # the height of a line's name, which may have two rows
 LINE_WIDTH = 1.6
 MAX_METHODS = len(COLOURS)
 LINEAR_GAP_RANGE = 1.0  # a logarithmic axis of gaps is linear below this value, where the best methods lie
@@ -44,6 +52,7 @@ PROFILE_QUANTILE = 0.95  # a performance profile leaves out the gaps above this 
 UNFINISHED = " (unfinished)"  # the ending of a curve's name
 
 Styles: TypeAlias = Mapping[str, dict[str, Any]]  # the arguments of `plot` by method
+Unit: TypeAlias = Literal["decisions", "minutes"]
 
 
 @dataclass(frozen=True)
@@ -82,39 +91,53 @@ class CurveGroup:
     baselines: Mapping[str, float] = field(default_factory=dict)  # name -> cost on the same instances
     rule: str | None = None  # the best rule among them
     scale: Scale | None = None
-    trainings: Collection[str] = ()  # the runs' `CheckpointInfo.training`, by which their evaluations are found
     origin: str = ""  # where the instances come from, such as `synthetic data`
     naive: str | None = None  # the naive method among the baselines
 
     def title_of(self, baseline: str) -> str:
-        """Return a baseline's name in the legend, with its role if it makes the scale."""
+        """Return a baseline's name, with its role if it makes the scale."""
         role = {self.naive: "naive", self.rule: "best heuristic"}.get(baseline)
         return f"{baseline} ({role})" if role else baseline
 
+    def without_other_baselines(self) -> "CurveGroup":
+        """Return the group with only the naive baseline and the best heuristic."""
+        baselines = {name: cost for name, cost in self.baselines.items() if name in (self.naive, self.rule)}
+        return replace(self, baselines=baselines)
 
-def assign_styles(
-    groups: Sequence[CurveGroup], rankings: Sequence[Sequence[MethodSummary]] = (), heuristics: Collection[str] = ()
-) -> Styles:
+
+class _LineEnd(NamedTuple):
+    value: float
+    label: str
+    colour: str
+
+
+def assign_styles(groups: Sequence[CurveGroup], rankings: Sequence[Sequence[MethodSummary]] = ()) -> Styles:
     """Give each method one colour and marker for a whole report. Those in one legend differ, as far as possible.
 
-    The best heuristics of all problems share a colour. They are those of the groups, and the named `heuristics`.
+    The first colour is reserved for the user's agents. `with_roles` gives the baselines of a chart their own.
     """
     legends = [[*(curve.method for curve in group.curves), *group.baselines] for group in groups]
     legends += map(methods_to_plot, rankings)
-    ranked_methods = [summary.method for summaries in rankings for summary in summaries]
+    summaries = list(itertools.chain(*rankings))
+    agents = [curve.method for group in groups for curve in group.curves]
+    agents += [summary.method for summary in summaries if summary.kind == kinds.YOURS]
 
-    indices = dict.fromkeys([*heuristics, *(group.rule for group in groups if group.rule)], HEURISTIC_STYLE)
-    for method in dict.fromkeys(itertools.chain(*legends, ranked_methods)):
-        if method in indices:
-            continue
+    indices: dict[str, int] = {}
+    for method in dict.fromkeys(itertools.chain(agents, *legends, (summary.method for summary in summaries))):
         n_clashes = Counter(indices.get(other) for legend in legends if method in legend for other in legend)
-        n_uses = Counter(indices.values())
-        indices[method] = min(range(len(COLOURS)), key=lambda index: (n_clashes[index], n_uses[index]))
+        indices[method] = min(range(0 if method in agents else 1, len(COLOURS)), key=lambda index: n_clashes[index])
 
-    return {
-        method: {"color": COLOURS[index], "marker": MARKERS[index], "markersize": 4, "linewidth": LINE_WIDTH}
-        for method, index in indices.items()
-    }
+    return {method: _marked_style(COLOURS[index], MARKERS[index]) for method, index in indices.items()}
+
+
+def with_roles(styles: Styles, heuristic: str | None, naive: str | None) -> Styles:
+    """Return the styles for the charts of one problem, whose best heuristic and naive baseline look as everywhere."""
+    roles = ((naive, NAIVE_LINE, "x"), (heuristic, HEURISTIC_LINE, "d"))
+    return {**styles, **{name: _marked_style(line["color"], marker) for name, line, marker in roles if name}}
+
+
+def _marked_style(colour: str, marker: str) -> dict[str, Any]:
+    return {"color": colour, "marker": marker, "markersize": 4, "linewidth": LINE_WIDTH}
 
 
 def methods_to_plot(summaries: Sequence[MethodSummary]) -> list[str]:
@@ -135,7 +158,7 @@ def plot_scores(title: str, scores: Mapping[str, Interval], styles: Styles) -> s
             )
             axes.plot(score.mean, position, clip_on=False, **styles[method])
 
-        axes.axvline(1.0, color=TEXT_COLOUR, linestyle="--", linewidth=1)
+        axes.axvline(1.0, **HEURISTIC_LINE)
         axes.set_xlabel("score: 0 = naive baseline, 1 = best heuristic")
         axes.set_yticks(range(len(scores)), [chart_text(method) for method in scores])
         axes.set_ylim(len(scores) - 0.5, -0.5)
@@ -198,86 +221,127 @@ def plot_performance_profiles(results: Results, methods: Sequence[str], styles: 
         return _to_svg(figure)
 
 
-def plot_learning_curves(group: CurveGroup, unit: Literal["decisions", "minutes"], styles: Styles) -> str:
-    """Plot the curves against the decisions or minutes of training, with their baselines.
+def plot_learning_curves(groups: Sequence[CurveGroup], unit: Unit, styles: Styles) -> str:
+    """Plot each group's curves against the decisions or minutes of training, with the baselines that make its scale.
 
     A curve of several seeds shows their mean, and its 95% interval (Student's t) as a band.
     """
-    with _chart(f"learning {group.setting} {unit}") as (figure, axes):
-        _draw_learning_curves(figure, axes, group, unit, styles)
-        return _to_svg(figure)
+    with _style(f"learning {unit}"):
+        return _to_svg(summary_figure(groups, unit, styles))
 
 
 def learning_curves_pdf(groups: Sequence[CurveGroup]) -> bytes:
-    """Return a PDF with the chart of each group, by decisions, on a page. A single page has no title."""
-    from matplotlib.backends.backend_pdf import PdfPages
-
+    """Return the figure of `plot_learning_curves`, by decisions, as a PDF of one page."""
     buffer = BytesIO()
-
-    # The fonts are embedded when the file is closed, so the style has to last until then.
-    with _style("curves"), warnings.catch_warnings(), PdfPages(buffer, metadata={"CreationDate": None}) as pages:
+    with _style("curves"), warnings.catch_warnings():
         warnings.simplefilter("ignore")  # names may have characters that the font lacks, or leave little room
-        for group in groups:
-            with _chart(group.setting) as (figure, axes):
-                _draw_learning_curves(figure, axes, group, "decisions", assign_styles(groups))
-                if len(groups) > 1:
-                    axes.set_title(chart_text(group.setting))
-                pages.savefig(figure)
+        figure = summary_figure(groups, "decisions", assign_styles(groups))
+        figure.savefig(buffer, format="pdf", metadata={"CreationDate": None})
     return buffer.getvalue()
 
 
-def learning_curves_figure(groups: Sequence[CurveGroup]) -> "Figure":
-    """Return a figure of pyplot with the chart of each group, by decisions, one below the other."""
-    from matplotlib import pyplot  # only its figures show up in a notebook
+def summary_figure(groups: Sequence[CurveGroup], unit: Unit, styles: Styles) -> "Figure":
+    """Return the figure of the report and the README. Its only baselines are the naive one and the best heuristic."""
+    from matplotlib.figure import Figure
 
-    width, height = FIGURE_INCHES
-    styles = assign_styles(groups)
-
-    # A notebook's first figure switches on the display of all others. Leaving the style would switch it off again.
-    figure = pyplot.figure(figsize=(width, height * len(groups)), layout="constrained")
-
-    with _style("curves"):
-        for group, panel in zip(groups, figure.subfigures(len(groups), squeeze=False).flat, strict=True):
-            axes = _add_axes(panel)
-            axes.set_title(f"{chart_text(group.setting)}, on its validation instances")
-            _draw_learning_curves(panel, axes, group, "decisions", styles)
+    figure = Figure(layout="constrained")
+    _draw_panels(figure, [group.without_other_baselines() for group in groups], unit, styles)
     return figure
 
 
-def _draw_learning_curves(figure: "FigureBase", axes: "Axes", group: CurveGroup, unit: str, styles: Styles) -> None:
-    label = group.objective
-    best_cost, worst_cost = _cost_limits(group)
+def learning_curves_figure(groups: Sequence[CurveGroup]) -> "Figure":
+    """Return a figure of pyplot with a panel for each group, by decisions and with all its baselines."""
+    from matplotlib import pyplot  # only its figures show up in a notebook
+
+    # A notebook's first figure switches on the display of all others. Leaving the style would switch it off again.
+    figure = pyplot.figure(layout="constrained")
+    _draw_panels(figure, groups, "decisions", assign_styles(groups))
+    return figure
+
+
+def _draw_panels(figure: "Figure", groups: Sequence[CurveGroup], unit: Unit, styles: Styles) -> None:
+    """Draw a panel for each group, in two columns if there are several."""
+    n_columns = min(len(groups), 2)
+    n_rows = math.ceil(len(groups) / n_columns)
+    width, height = FIGURE_INCHES if len(groups) == 1 else PANEL_INCHES
+    n_labels = max(len(group.curves) + len(group.baselines) for group in groups)
+    height = max(height, PANEL_MARGIN_INCHES + n_labels * LABEL_INCHES)
+    figure.set_size_inches(n_columns * width, n_rows * height)
+
+    titles = shortest_names(
+        [(full_name(group.setting.partition("-")[0]), full_name(group.setting)) for group in groups]
+    )
+    origins = {group.origin for group in groups}
+
+    with _style("curves"):
+        for number, (group, title) in enumerate(zip(groups, titles, strict=True), start=1):
+            axes = _add_axes(figure, n_rows, n_columns, number)
+            origin = f"\n{group.origin}" if len(origins) > 1 else ""
+            axes.set_title(chart_text(title) + origin, loc="left", weight="bold", size=10.5)
+            label_gap = LABEL_INCHES / (height - PANEL_MARGIN_INCHES)
+            _draw_learning_curves(axes, group, unit, with_roles(styles, group.rule, group.naive), label_gap)
+
+        if len(origins) == 1 and groups[0].origin:
+            figure.supxlabel(f"Validation on {chart_text(groups[0].origin)}", x=0.99, ha="right", size=8)
+
+
+def _draw_learning_curves(axes: "Axes", group: CurveGroup, unit: Unit, styles: Styles, label_gap: float) -> None:
+    from matplotlib.ticker import EngFormatter
+
+    objective = group.objective
+    line_ends = []
 
     for curve in group.curves:
-        style = styles[curve.method]
+        colour = styles[curve.method]["color"]
         progress = curve.decisions if unit == "decisions" else curve.minutes
-        costs = curve.values.mean(axis=1)
-        means = label.natural(costs)
-        is_shown = costs <= worst_cost
-        axes.plot(progress, means, color=style["color"], linewidth=LINE_WIDTH)
-        axes.plot(progress[is_shown], means[is_shown], label=chart_text(curve.title), clip_on=False, ls="", **style)
+        means = objective.natural(curve.values.mean(axis=1))
+        marker = "o" if len(means) == 1 else ""
+        style = AGENT_LINE | {"color": colour, "marker": marker, "clip_on": not marker}
+        axes.plot(progress, means, label=chart_text(curve.title), **style)
+        line_ends.append(_LineEnd(means[-1], curve.title.replace(", ", ",\n"), colour))
 
         margins = np.array([margin_of_error(values) for values in curve.values])
         if margins.any():
-            axes.fill_between(progress, means - margins, means + margins, color=style["color"], alpha=0.2, lw=0)
+            axes.fill_between(progress, means - margins, means + margins, color=colour, alpha=0.2, lw=0)
 
-    for (name, cost), dashes in zip(group.baselines.items(), itertools.cycle(BASELINE_DASHES), strict=False):
+    for name, cost in group.baselines.items():
+        style = {group.naive: NAIVE_LINE, group.rule: HEURISTIC_LINE}.get(name, OTHER_BASELINE_LINE)
         colour = styles[name]["color"]
-        title = chart_text(group.title_of(name))
-        axes.axhline(label.natural(cost), color=colour, linestyle=dashes, linewidth=1, label=title)
+        title = group.title_of(name)
+        axes.axhline(objective.natural(cost), label=chart_text(title), **style | {"color": colour})
+        line_ends.append(_LineEnd(objective.natural(cost), title.replace(" (", "\n("), colour))
 
-    if best_cost < worst_cost:  # a cost falls towards the top, so that every curve rises with the score
-        axes.set_ylim(label.natural(worst_cost), label.natural(best_cost))
-    if group.scale is not None:
-        _add_score_axis(axes, group.scale, label)
+    best_cost, worst_cost = _cost_limits(group)
+    if best_cost < worst_cost:
+        axes.set_ylim(*sorted([objective.natural(best_cost), objective.natural(worst_cost)]))
+    _label_lines(axes, line_ends, label_gap)
 
-    axes.set_xlabel("training steps" if unit == "decisions" else "minutes of training")
-    axes.xaxis.set_major_formatter("{x:,.10g}")
-    axes.locator_params(axis="x", nbins=5, integer=unit == "decisions")
-    axes.set_ylabel(f"{chart_text(label.name)},\n{label.direction}")
+    axes.grid(visible=False)
+    axes.set_xlabel(f"{unit} in training")
+    axes.xaxis.set_major_formatter(EngFormatter(sep="") if unit == "decisions" else "{x:,.10g}")
+    axes.locator_params(nbins=5)
+    axes.locator_params(axis="x", integer=unit == "decisions")
+    axes.set_ylabel(f"{chart_text(objective.name)} {objective.arrow}")
 
-    origin = f"Validation on {chart_text(group.origin)}" if group.origin else None
-    figure.legend(title=origin, title_fontsize=8, frameon=False, fontsize=8, loc="outside lower center", ncols=3)
+
+def _label_lines(axes: "Axes", line_ends: Sequence[_LineEnd], gap: float) -> None:
+    """Name each line to the right of its end. The names keep their order, and this gap as a share of the height."""
+    low, high = axes.get_ylim()
+    line_ends = sorted(line_ends, key=lambda end: np.nan_to_num(end.value, nan=low))
+    heights = np.nan_to_num([(end.value - low) / (high - low) for end in line_ends]).clip(0, 1)
+
+    # Push the names apart upwards, and separately downwards. The mean of both keeps the gaps too.
+    offsets = gap * np.arange(len(heights))
+    upwards = np.maximum.accumulate(heights - offsets)
+    downwards = np.minimum.accumulate((heights - offsets)[::-1])[::-1]
+    places = ((upwards + downwards) / 2).clip(gap / 4, 1 - gap / 4 - offsets[-1]) + offsets
+
+    for end, height, place in zip(line_ends, heights, places, strict=True):
+        leader = {"arrowstyle": "-", "color": end.colour, "linewidth": 1.2, "relpos": (0, 0.5), "patchA": None}
+        text = "\n".join(map(chart_text, end.label.splitlines()))
+        axes.annotate(
+            text, (1, height), (1.06, place), xycoords="axes fraction", size=8, va="center", arrowprops=leader
+        )
 
 
 def _cost_limits(group: CurveGroup) -> tuple[float, float]:
@@ -313,14 +377,6 @@ def _time_and_gap_by_limit(results: Results, method: str) -> tuple[list[float], 
         seconds.append(float(np.mean([row.wall for row in rows])))
         mean_gaps.append(factor * mean_gap(row_gaps(results, rows)))
     return seconds, mean_gaps
-
-
-def _add_score_axis(axes: "Axes", scale: Scale, label: ObjectiveLabel) -> None:
-    """Show on the right which score each objective has."""
-    zero = label.natural(scale.naive)
-    unit = label.natural(scale.rule) - zero
-    functions = (lambda objective: (objective - zero) / unit, lambda score: zero + unit * score)
-    axes.secondary_yaxis("right", functions=functions).set_ylabel("score")
 
 
 def _scale_time_axis(axes: "Axes") -> None:
@@ -386,8 +442,8 @@ def _chart(name: str) -> Iterator[tuple["Figure", "Axes"]]:
         yield figure, _add_axes(figure)
 
 
-def _add_axes(figure: "FigureBase") -> "Axes":
-    axes = figure.add_subplot()
+def _add_axes(figure: "Figure", *place: int) -> "Axes":
+    axes = figure.add_subplot(*place)
     axes.spines[["top", "right"]].set_visible(False)
     axes.grid(color=TEXT_COLOUR, alpha=0.12)
     return axes

@@ -23,7 +23,7 @@ from allocenv.agents.training.validation import INVALID, OBJECTIVE
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.core.reporting.statistics import mean_interval
 from allocenv.evaluation.report.charts import UNFINISHED, CurveGroup, LearningCurve
-from allocenv.problems.registry import REGISTRY
+from allocenv.problems.registry import REGISTRY, usual_order
 from allocenv.utils.display.escaping import spreadsheet_csv
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.checksums import read_verified
@@ -112,7 +112,9 @@ def learning_curves(runs: Sequence[StoredRun]) -> list[CurveGroup]:
     runs_by_set = defaultdict(list)
     for run in sorted(runs, key=lambda run: run.config.problem not in REGISTRY):  # a control before its variants
         runs_by_set[run.validation_set].append(run)
-    return [_curve_group(comparable_runs) for comparable_runs in runs_by_set.values()]
+
+    run_sets = sorted(runs_by_set.values(), key=lambda run_set: usual_order(run_set[0].config.problem))
+    return list(map(_curve_group, run_sets))
 
 
 def curves_csv(groups: Sequence[CurveGroup]) -> str:
@@ -165,7 +167,6 @@ def _curve_group(runs: Sequence[StoredRun]) -> CurveGroup:
         baselines,
         rule,
         first.scale,
-        {run.training for run in runs},
         first.summary.origin,
         first.summary.naive,
     )

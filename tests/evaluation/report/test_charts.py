@@ -2,25 +2,28 @@
 
 import re
 from dataclasses import replace
+from itertools import combinations
 
 import numpy as np
 import pytest
+from matplotlib.text import Text
 
+from allocenv.core.reporting.charts import AGENT_LINE, HEURISTIC_LINE, NAIVE_LINE
 from allocenv.core.reporting.rows import Row
-from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.evaluation.analysis.summary import summarize
 from allocenv.evaluation.report.charts import (
-    COLOURS,
     CurveGroup,
     LearningCurve,
     _time_and_gap_by_limit,
     assign_styles,
     plot_gap_over_time,
     plot_gaps_by_instance,
-    plot_learning_curves,
+    summary_figure,
 )
 from allocenv.evaluation.report.html import SavedEvaluation, render_report
 from allocenv.evaluation.results import Results
+from allocenv.utils.display.plotting import to_pixels
 
 
 def results_with(best, other):
@@ -66,33 +69,58 @@ def test_an_axis_of_gaps_has_several_plain_numbers(best, other):
 
 
 @pytest.mark.parametrize("higher_is_better", [False, True])
-def test_a_learning_curve_rises_as_the_agent_improves(higher_is_better):
+def test_the_axis_of_a_learning_curve_is_neither_inverted_nor_doubled(higher_is_better):
     steps = np.arange(2.0)
     curve = LearningCurve("mine", steps, steps, np.array([[0.5], [0.3]]), steps[:1])
-    group = CurveGroup("vm", ObjectiveLabel(higher_is_better=higher_is_better), [curve])
+    group = CurveGroup("vm", ObjectiveLabel(higher_is_better=higher_is_better), [curve], scale=Scale(0.5, 0.4))
 
-    chart = plot_learning_curves(group, "decisions", assign_styles([group]))
-    first, last, _in_legend = map(float, re.findall(rf'<use [^>]* y="([\d.]+)" style="fill: {COLOURS[0]}', chart))
+    (axes,) = summary_figure([group], "decisions", assign_styles([group])).axes
 
-    assert last < first  # an SVG counts from the top
+    assert not axes.yaxis_inverted()
+    assert axes.child_axes == []
+    assert list(axes.lines[0].get_ydata()) == ([-0.5, -0.3] if higher_is_better else [0.5, 0.3])
 
 
-def curves_of(names, **baselines):
+def curves_of(names, setting="vm", **baselines):
+    """Return curves that all end at 1. The first two baselines are the naive one and the best heuristic."""
     points = np.arange(2.0)
     curves = [LearningCurve(name, points, points, points[:, None], points[:1]) for name in names]
-    return CurveGroup("vm", ObjectiveLabel(), curves, baselines)
+    naive, rule, *_ = *baselines, None, None
+    return CurveGroup(setting, ObjectiveLabel(), curves, baselines, rule, naive=naive)
+
+
+def test_each_role_has_one_colour_in_all_panels_whatever_its_method_is_called():
+    groups = [curves_of(["mine"], greedy=2, linear=0.5, bound=0), curves_of(["ppo"], "task", random=2, greedy=0.5)]
+
+    figure = summary_figure(groups, "decisions", assign_styles(groups))
+
+    assert [axes.get_title("left") for axes in figure.axes] == ["VM rescheduling", "Task allocation"]
+    for axes in figure.axes:
+        expected_colours = [line["color"] for line in (AGENT_LINE, NAIVE_LINE, HEURISTIC_LINE)]
+        assert [line.get_color() for line in axes.lines] == expected_colours
+
+
+@pytest.mark.parametrize("n_curves", [1, 9])
+def test_the_names_of_lines_that_end_together_do_not_overlap(n_curves):
+    group = curves_of([f"run{index}, 3 seeds" for index in range(n_curves)], greedy=0.0, linear=1.0)
+    figure = summary_figure([group, group], "decisions", assign_styles([group]))
+    to_pixels(figure)
+
+    boxes = [Text.get_window_extent(text) for text in figure.axes[0].texts]  # without the lines that lead to them
+    assert len(boxes) == n_curves + 2
+    assert not any(first.overlaps(second) for first, second in combinations(boxes, 2))
 
 
 @pytest.mark.slow
 def test_a_method_has_one_colour_in_all_legends_of_a_report(tmp_path):
-    evaluations = [SavedEvaluation(results_with(*costs), tmp_path) for costs in [(0.5, 0.6), (0.6, 0.5)]]
-    html = render_report(evaluations, [curves_of(["other (unfinished)"], best=0.5)])
+    all_results = [replace(results_with(*costs), naive="best") for costs in [(0.5, 0.6), (0.6, 0.5)]]
+    html = render_report([SavedEvaluation(each, tmp_path) for each in all_results], [curves_of(["other (unfinished)"])])
 
     legends = "".join(re.findall(r'id="legend_1".*?</svg>', html, re.DOTALL))
     entries = re.findall(r"stroke: (#\w{6}).*?>(best|other)\b", legends, re.DOTALL)
 
-    assert len(entries) == 2 * 6
-    assert set(entries) == {(COLOURS[0], "other"), (COLOURS[1], "best")}
+    assert len(entries) == 2 * 4
+    assert set(entries) == {(AGENT_LINE["color"], "other"), (NAIVE_LINE["color"], "best")}
 
 
 def test_the_methods_of_a_chart_differ_although_the_report_has_more_than_there_are_colours():

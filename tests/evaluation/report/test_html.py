@@ -151,21 +151,21 @@ def test_the_report_contains_the_results(report):
         assert text in html
     assert "<b>" not in html
     assert html.count("<svg") == N_CHARTS
-    assert ">100,000<" in html
+    assert ">100k<" in html
     assert html.count("<img alt=") == len(PROBLEMS)
 
 
 @pytest.mark.slow
-def test_a_problem_shows_its_curve_and_one_episode_and_folds_the_rest_away(report):
+def test_the_summary_and_the_curves_come_first_and_each_problem_shows_one_episode(report):
     html = report.read_text("utf-8")
     unfolded = re.sub(r"<details.*?</details>", "", html, flags=re.S)
-    summary, vm, *others = re.findall(r"<section.*?</section>", unfolded, re.S)
+    summary, curves, *problems = re.findall(r"<section.*?</section>", unfolded, re.S)
 
     assert ">Summary</h2>" in summary
-    assert vm.count("<svg") == 1
-    assert "training steps" in vm
-    assert re.findall(r'<img alt="(.*?)"', vm) == ["The agent on i0."]
-    assert [section.count("<svg") for section in others] == [0] * (len(PROBLEMS) - 1)
+    assert ">Hybrid storage</a>" in summary
+    assert curves.count("<svg") == unfolded.count("<svg") == 1
+    assert "decisions in training" in curves
+    assert [re.findall(r'<img alt="(.*?)"', section) for section in problems] == [["The agent on i0."]] * len(PROBLEMS)
 
     checksum = f"i1 {1:016x}"
     assert checksum in html
@@ -220,7 +220,7 @@ def test_the_summary_shows_the_users_agent_beside_the_best_rule(summary_of):
 
     assert summary_of(results) == [
         {
-            "problem": "vm",
+            "problem": "VM rescheduling",
             "objective": "fragment rate ↓",
             "naive": "0.5000",
             "heuristic": "0.3000",
