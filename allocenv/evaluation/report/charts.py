@@ -244,7 +244,7 @@ def summary_figure(groups: Sequence[CurveGroup], unit: Unit, styles: Styles) -> 
     """Return the figure of the report and the README. Its only baselines are the naive one and the best heuristic."""
     from matplotlib.figure import Figure
 
-    figure = Figure(layout="constrained")
+    figure = Figure()
     _draw_panels(figure, [group.without_other_baselines() for group in groups], unit, styles)
     return figure
 
@@ -254,7 +254,7 @@ def learning_curves_figure(groups: Sequence[CurveGroup]) -> "Figure":
     from matplotlib import pyplot  # only its figures show up in a notebook
 
     # A notebook's first figure switches on the display of all others. Leaving the style would switch it off again.
-    figure = pyplot.figure(layout="constrained")
+    figure = pyplot.figure()
     _draw_panels(figure, groups, "decisions", assign_styles(groups))
     return figure
 
@@ -267,6 +267,7 @@ def _draw_panels(figure: "Figure", groups: Sequence[CurveGroup], unit: Unit, sty
     n_labels = max(len(group.curves) + len(group.baselines) for group in groups)
     height = max(height, PANEL_MARGIN_INCHES + n_labels * LABEL_INCHES)
     figure.set_size_inches(n_columns * width, n_rows * height)
+    figure.set_layout_engine("constrained", hspace=0.08, wspace=0.05)
 
     titles = shortest_names(
         [(full_name(group.setting.partition("-")[0]), full_name(group.setting)) for group in groups]
