@@ -83,7 +83,7 @@ demo: $(COMPILER_MARK)  ## train briefly on all four problems, and compare the a
 demo-kernels:
 	-@exec $(BIN)/python -m docs.demo.compile_environments >$(VENV)/demo-kernels.log 2>&1
 
-# The last table has the results that `train` prints.
+# The validation results that `train` prints are hidden, since the demo ends with its test results.
 demo-commands: $(LIBRARY_MARK)
 	@rm -rf out/demo
 	@echo 'Training five agents from scratch, each for well under a minute of CPU time.'

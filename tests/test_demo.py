@@ -28,6 +28,7 @@ def test_a_config_has_the_hyperparameters_of_the_recommended_one(file):
     assert config.agent_params == recommended.agent_params
     assert config.train.learning_rate == recommended.train.learning_rate * (2 if config.problem == "storage" else 1)
     assert config.train.n_envs == recommended.train.n_envs
+    assert config.train.n_eval_episodes is None  # or TensorBoard would name the charts after it, and not share them
     assert config.train.total_steps < recommended.train.total_steps
 
 

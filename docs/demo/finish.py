@@ -9,53 +9,49 @@ from contextlib import redirect_stdout
 from pathlib import Path
 
 import allocenv
-from allocenv.agents.files.runs import find_runs
-from allocenv.agents.training.summary import score_text
 from allocenv.agents.training.tensorboard import TENSORBOARD_URL
-from allocenv.agents.training.validation import OBJECTIVE, Validation
 from allocenv.evaluation.report.compare import compare_folders
-from allocenv.evaluation.report.curves import StoredRun, read_training
-from allocenv.problems.registry import usual_order
-from allocenv.utils.display.console import print_lines, report_console, summary_table
+from allocenv.evaluation.results import Results
+from allocenv.evaluation.tables.overview import Overview, overview_of_all, terminal_table
+from allocenv.utils.display.console import print_lines, report_console
 
 N_TEST_INSTANCES = 20
-HEADERS = ("problem", "agent", "untrained", "after this demo", "pretrained")
+
+#: The columns of the report's summary that the demo shows, with their titles here
+COLUMNS = {
+    "problem": "problem",
+    "objective": "objective",
+    "agent": "agent",
+    "naive": "naive",
+    "heuristic": "heuristic",
+    "yours": "this demo",
+    "pretrained": "pretrained",
+}
 
 
-def scores_of(run: StoredRun) -> list[str]:
-    """Return the run's validation scores before and after training, and the pretrained agent's on those instances."""
-    if run.scale is None:  # on so few instances, the heuristic may not be significantly better than the naive baseline
-        return ["–"] * 3
-
-    scores = [score_text(run.summary.first_score), score_text(run.summary.score)]
-    if run.config.agent != "two_stage":
-        return [*scores, "–"]
-
-    validation = Validation.of(run.config)
-    pretrained = allocenv.load(f"{run.config.problem}_two_stage")
-    pretrained_cost = validation(pretrained.policy(validation.problem))[OBJECTIVE]
-    return [*scores, score_text(run.scale.score(pretrained_cost))]
+def demo_overview(evaluations: list[Results]) -> Overview:
+    """Return the test results of each agent and its baselines, as the report's summary has them."""
+    overview = overview_of_all(evaluations)
+    rows = [dict(zip(overview.headers, row, strict=True)) for row in overview.rows]
+    texts = [[row[header].removesuffix("-seed0") for header in COLUMNS] for row in rows]
+    return Overview(list(COLUMNS.values()), texts, legend=[])
 
 
 def main(folder: Path) -> None:
     runs_folder = folder / "runs"
     report = folder / "report.html"
 
-    allocenv.evaluate(runs_folder, limit=N_TEST_INSTANCES, save=True, processes=1)
-    with redirect_stdout(io.StringIO()):  # the report has these tables too
+    results = allocenv.evaluate(runs_folder, limit=N_TEST_INSTANCES, save=True, processes=1)
+    with redirect_stdout(io.StringIO()):  # the table below has the same figures
         compare_folders([runs_folder], reference=None, html=report, markdown=None, latex=None)
 
-    runs = sorted(map(read_training, find_runs(runs_folder)), key=lambda run: usual_order(run.config.problem))
-    rows = [[run.config.problem, run.config.agent, *scores_of(run)] for run in runs]
-
     console = report_console()
-    print_lines(
-        console, ["", "Validation scores of agents trained from scratch: 0 = naive baseline, 1 = best heuristic."]
-    )
-    console.print(summary_table("", HEADERS, rows))
+    print_lines(console, ["", f"Agents trained from scratch, on {N_TEST_INSTANCES} synthetic test instances each:", ""])
+    console.print(terminal_table(demo_overview(list(results.problems.values())), console.width))
     print_lines(
         console,
         [
+            "",
             "These runs are short. `pretrained` is the two_stage agent that ships with allocenv.",
             "Full training: allocenv train vm storage task budget",
             f"Report: {report}",

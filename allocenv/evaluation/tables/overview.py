@@ -155,7 +155,7 @@ def describe_result(row: OverviewRow) -> str:
 def print_evaluations(console: Console, evaluations: Sequence[ResultData], reference: str | None = None) -> None:
     """Print the table, what could be misread in each evaluation, and any advice."""
     overview = overview_of_all(evaluations, reference)
-    console.print(_terminal_table(overview, console.width))
+    console.print(terminal_table(overview, console.width))
     print_lines(console, ["", *wrap_sentences(overview.legend, console.width), *remarks(evaluations)])
 
     for label, results in zip(problem_labels(evaluations), evaluations, strict=True):
@@ -229,7 +229,8 @@ def _with_their_problems(text_by_problem: Mapping[str, str]) -> str:
     return ", ".join(f"{text} ({', '.join(problems)})" for text, problems in problems_by_text.items())
 
 
-def _terminal_table(overview: Overview, width: int) -> Table:
+def terminal_table(overview: Overview, width: int) -> Table:
+    """Return the table for a terminal of this width, without the columns that must give way."""
     columns = dict(zip(overview.headers, zip(*overview.rows, strict=True), strict=True))
     for header in DISPENSABLE_COLUMNS:
         if sum(max(map(len, (name, *cells))) + 2 for name, cells in columns.items()) - 2 > width:
