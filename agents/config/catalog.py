@@ -3,6 +3,7 @@
 import os
 import re
 from difflib import get_close_matches
+from itertools import takewhile
 from pathlib import Path
 
 from allocenv.agents.config.toml import read_toml
@@ -26,6 +27,13 @@ def configs_for_problem(problem: str) -> dict[str, str]:
         if tables.get("problem") == problem:
             agent_by_config[name] = tables["agent"]
     return agent_by_config
+
+
+def describe_config(name: str) -> str:
+    """Return the first sentence of the comment with which a built-in config begins."""
+    lines = (CONFIG_FOLDER / f"{name}.toml").read_text(encoding="utf-8").splitlines()
+    comment = " ".join(line.removeprefix("# ") for line in takewhile(lambda line: line.startswith("#"), lines))
+    return re.split(r"(?<=\.) ", comment)[0]
 
 
 def find_config(config: str | os.PathLike[str]) -> Path:

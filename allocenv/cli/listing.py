@@ -8,7 +8,7 @@ from typing import Any
 
 from rich.table import Column, Table
 
-from allocenv.agents.config import configs_for_problem, format_assignments
+from allocenv.agents.config import configs_for_problem, describe_config, format_assignments
 from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.registry import AGENTS
 from allocenv.agents.solvers.pretrained import pretrained_solvers
@@ -49,7 +49,6 @@ def print_problem(name: str, details: bool) -> None:
     """
     problem = PROBLEMS.find(name)()
     spec = spec_of(problem)
-    catalogue = {"Instance sets": spec.instance_sets, **spec.catalogue}
     details = details or name not in REGISTRY
 
     console = report_console(highlight=False)
@@ -63,10 +62,11 @@ def print_problem(name: str, details: bool) -> None:
     console.print()
 
     parent = built_in(type(problem)) or name
+    configs = {name + config.removeprefix(parent): describe_config(config) for config in configs_for_problem(parent)}
+    catalogue = {"Configs": configs, "Instance sets": spec.instance_sets, **spec.catalogue}
     names_by_title: dict[str, Collection[str]] = {
         "Pretrained baselines": pretrained_solvers(problem),
         "Heuristics that load as agents": spec.observation_rules,
-        "Configs": [name + config.removeprefix(parent) for config in configs_for_problem(parent)],
     }
     if not details:
         names_by_title |= {"Parameters": _parameter_names(problem), **catalogue}
@@ -78,8 +78,9 @@ def print_problem(name: str, details: bool) -> None:
         console.print(f"All of these in detail, with the features and rewards: allocenv list {name} --details")
         return
     for title, descriptions in catalogue.items():
-        console.print()
-        console.print(_description_table(title, descriptions))
+        if descriptions:
+            console.print()
+            console.print(_description_table(title, descriptions))
 
 
 def _page(name: str) -> str:

@@ -43,6 +43,12 @@ def test_a_form_has_its_best_rule_and_in_the_details_its_features(succeeds):
     assert feature in succeeds("list", "storage", "--details")
 
 
+def test_the_details_say_what_each_config_is_for(succeeds):
+    out = " ".join(succeeds("list", "storage", "--details").split())
+
+    assert "storage/sibyl Sibyl (ISCA 2022): C51 chooses the device of each request. storage/two_stage" in out
+
+
 def test_a_users_rule_is_described_by_its_docstring(succeeds):
     out = succeeds("list", "allocenv.examples.tardiness:Tardiness")
 
