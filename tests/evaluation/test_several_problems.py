@@ -109,7 +109,7 @@ def test_the_command_prints_one_table_and_its_report_opens_with_that(runs, succe
 
     unfolded = re.sub(r"<details.*?</details>", "", Path("out/report.html").read_text("utf-8"), flags=re.S)
     _, *sections = re.findall(r"<section.*?</section>", unfolded, re.S)
-    assert [(section.count("<svg"), section.count("<img")) for section in sections] == [(1, 2)] * 4
+    assert [(section.count("<svg"), section.count("<img")) for section in sections] == [(1, 0)] + [(0, 1)] * 4
 
 
 def test_baselines_that_are_named_get_a_table_for_each_problem(runs, succeeds):

@@ -107,7 +107,8 @@ class CurveGroup:
 
 class _LineEnd(NamedTuple):
     value: float
-    label: str
+    name: str
+    remark: str  # goes below the name
     colour: str
 
 
@@ -299,7 +300,7 @@ def _draw_learning_curves(axes: "Axes", group: CurveGroup, unit: Unit, styles: S
         marker = "o" if len(means) == 1 else ""
         style = AGENT_LINE | {"color": colour, "marker": marker, "clip_on": not marker}
         axes.plot(progress, means, label=chart_text(curve.title), **style)
-        line_ends.append(_LineEnd(means[-1], curve.title.replace(", ", ",\n"), colour))
+        line_ends.append(_LineEnd(means[-1], curve.name, curve.title.removeprefix(curve.name).lstrip(", "), colour))
 
         margins = np.array([margin_of_error(values) for values in curve.values])
         if margins.any():
@@ -310,7 +311,7 @@ def _draw_learning_curves(axes: "Axes", group: CurveGroup, unit: Unit, styles: S
         colour = styles[name]["color"]
         title = group.title_of(name)
         axes.axhline(objective.natural(cost), label=chart_text(title), **style | {"color": colour})
-        line_ends.append(_LineEnd(objective.natural(cost), title.replace(" (", "\n("), colour))
+        line_ends.append(_LineEnd(objective.natural(cost), name, title.removeprefix(name).lstrip(), colour))
 
     best_cost, worst_cost = _cost_limits(group)
     if best_cost < worst_cost:
@@ -339,7 +340,7 @@ def _label_lines(axes: "Axes", line_ends: Sequence[_LineEnd], gap: float) -> Non
 
     for end, height, place in zip(line_ends, heights, places, strict=True):
         leader = {"arrowstyle": "-", "color": end.colour, "linewidth": 1.2, "relpos": (0, 0.5), "patchA": None}
-        text = "\n".join(map(chart_text, end.label.splitlines()))
+        text = f"{chart_text(end.name)}\n{end.remark}".rstrip()
         axes.annotate(
             text, (1, height), (1.06, place), xycoords="axes fraction", size=8, va="center", arrowprops=leader
         )

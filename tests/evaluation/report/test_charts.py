@@ -102,7 +102,8 @@ def test_each_role_has_one_colour_in_all_panels_whatever_its_method_is_called():
 
 @pytest.mark.parametrize("n_curves", [1, 9])
 def test_the_names_of_lines_that_end_together_do_not_overlap(n_curves):
-    group = curves_of([f"run{index}, 3 seeds" for index in range(n_curves)], greedy=0.0, linear=1.0)
+    group = curves_of([f"run{index}" for index in range(n_curves)], greedy=0.0, linear=1.0)
+    group = replace(group, curves=[replace(curve, chosen=np.zeros(3)) for curve in group.curves])  # adds "3 seeds"
     figure = summary_figure([group, group], "decisions", assign_styles([group]))
     to_pixels(figure)
 
