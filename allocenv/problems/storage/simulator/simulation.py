@@ -4,6 +4,7 @@ A policy here is a `Replayer`: it serves the next n requests in compiled code, b
 be a thousand times slower than the simulation.
 """
 
+from collections.abc import Iterator
 from time import process_time
 from typing import NamedTuple, Protocol
 
@@ -111,6 +112,11 @@ class Simulation:
         Raises:
             UserError: the policy needs tiers, but the system is a cache.
         """
+        for _ in self.run_in_chunks(policy, CHUNK_REQUESTS, n_requests):
+            pass
+
+    def run_in_chunks(self, policy: Replayer, max_chunk_size: int, n_requests: int | None = None) -> Iterator[None]:
+        """Do what one call of `run` does, and pause after each chunk. Several calls would shorten a guard's period."""
         if self.system.kind == "cache" and getattr(policy, "tiers_only", False):
             raise UserError(f"Expected a system of tiers for {type(policy).__name__}, got a cache.")
 
@@ -119,10 +125,11 @@ class Simulation:
             self.run_end = min(self.next_request + n_requests, self.run_end)
 
         while self.next_request < self.run_end:
-            chunk_size = min(CHUNK_REQUESTS, self.run_end - self.next_request)
+            chunk_size = min(max_chunk_size, self.run_end - self.next_request)
             start_time = process_time()
             policy(self, chunk_size)
             self._cpu_seconds += process_time() - start_time
+            yield
 
     def validate_not_started(self) -> None:
         """Raise ValueError if a request has been served. For policies that must see the whole trace."""

@@ -97,8 +97,7 @@ class ReplayPolicy(SimulatedPolicy):
         simulation.measure_from_here()
 
         n_measured = window.end - window.measure_from
-        while simulation.next_request < window.end:
-            simulation.run(replayer, math.ceil(n_measured / N_MOMENTS))
+        for _ in simulation.run_in_chunks(replayer, math.ceil(n_measured / N_MOMENTS)):
             wear_us = simulation.compiled_system.wear_us * int(simulation.pages_written[0])
             if reading := objective_so_far(state, float(state.latency[0]) + wear_us, n_measured):
                 yield Moment(*reading, draw)
