@@ -1,6 +1,7 @@
 """Shared styling for charts that compare methods, and for the pictures of episodes."""
 
 from collections.abc import Mapping, Sequence
+from itertools import cycle
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -56,26 +57,20 @@ def panels(title: str, n: int = 1) -> "tuple[Figure, list[Axes]]":
     return figure, charts
 
 
-def plot_lines(axes: "Axes", x: Array, lines: Mapping[str, Array], baseline: str = "", marker: str = "") -> None:
+def plot_lines(axes: "Axes", x: Array, lines: Mapping[str, Array], roles: Mapping[str, Mapping[str, Any]]) -> None:
     """Plot one line per method. Oracles are dashed.
 
     Args:
         axes: the axes to draw on.
         x: the x values, [n].
         lines: the y values of each method, [n].
-        baseline: the name of the reference method, which is drawn grey and dotted.
-        marker: a matplotlib marker style.
+        roles: the styles of the methods that have a role, such as `NAIVE_LINE`.
     """
-    colours = iter(COLOURS)
+    colours = cycle(COLOURS[2:-1])  # the others resemble those of the roles
     for name, y in lines.items():
-        if name == baseline:
-            colour = GREY
-            style = ":"
-        else:
-            colour = next(colours)
-            style = "--" if name.startswith(ORACLE) else "-"
-        label = chart_text(name)
-        axes.plot(x, y, color=colour, linestyle=style, marker=marker, markersize=3, linewidth=1.4, label=label)
+        linestyle = "--" if name.startswith(ORACLE) else "-"
+        style = roles.get(name) or {"color": next(colours), "linestyle": linestyle, "linewidth": 1.2}
+        axes.plot(x, y, label=chart_text(name), **style)
 
 
 def add_legend(axes: "Axes") -> None:

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 from allocenv.core.instances.supply import is_users_path, source_names
-from allocenv.core.reporting.charts import add_legend, panels, plot_lines
+from allocenv.core.reporting.charts import AGENT_LINE, HEURISTIC_LINE, NAIVE_LINE, add_legend, panels, plot_lines
 from allocenv.core.reporting.report import Baselines, Clock, OwnTable, Picture, Report
 from allocenv.core.reporting.rows import Column, Row, methods_of
 from allocenv.problems.storage.episode import BatchState
@@ -19,7 +19,7 @@ from allocenv.problems.storage.simulator.devices import DEVICES
 from allocenv.problems.storage.simulator.metrics import LATENCY_CURVE, latency_curve, objective_so_far
 from allocenv.problems.storage.simulator.simulation import MIN_RELIABLE_REQUESTS
 from allocenv.problems.storage.solvers.online import ONLINE_LEARNERS
-from allocenv.problems.storage.solvers.registry import TUNED_HEAT, linear_weights_for
+from allocenv.problems.storage.solvers.registry import TUNED_HEAT, linear_weights_for, solvers_for
 
 MAX_LOAD = 1.05  # slightly above 1, to allow for work that is still queued at the end
 
@@ -131,7 +131,7 @@ def draw(problem: Storage, rows: Sequence[Row]) -> dict[str, Picture]:
 
     n_points = len(next(iter(curves.values())))
     figure, (axes,) = panels(f"{label}: {problem.system.description}; accounting={problem.system.accounting}")
-    plot_lines(axes, 100 * (np.arange(n_points) + 0.5) / n_points, curves, baseline="slow_only")
+    plot_lines(axes, 100 * (np.arange(n_points) + 0.5) / n_points, curves, _role_styles(problem, rows))
 
     axes.set_xlabel("measured requests (%)")
     axes.set_ylabel("mean latency (µs), first seed")
@@ -147,6 +147,16 @@ def draw(problem: Storage, rows: Sequence[Row]) -> dict[str, Picture]:
 
 def _has_own_traces(problem: Storage) -> bool:
     return any(is_users_path(name, problem.built_in_sources) for name in source_names(problem.source))
+
+
+def _role_styles(problem: Storage, rows: Sequence[Row]) -> dict[str, dict[str, Any]]:
+    """Return the styles of the naive baseline, the best heuristic and the best agent, by their names."""
+    usual = baselines(problem)
+    ranked = _plotted_methods(rows)
+    rules = [name for name in ranked if name in (usual.rule, usual.second_rule, *usual.rivals)]
+    agents = [name for name in ranked if name not in solvers_for(problem) and name != "random"]
+    agents.sort(key=lambda name: name == "pretrained")  # the user's come first
+    return {usual.naive: NAIVE_LINE} | dict.fromkeys(rules[:1], HEURISTIC_LINE) | dict.fromkeys(agents[:1], AGENT_LINE)
 
 
 def _plotted_methods(rows: Sequence[Row]) -> list[str]:
