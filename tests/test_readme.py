@@ -187,19 +187,12 @@ def test_the_readme_says_tie_only_where_the_data_shows_one(interval, text):
     assert readme_table.difference_or_tie(Interval(*interval), heuristic_cost=100.0) == text
 
 
-@pytest.mark.long
-@pytest.mark.parametrize(
-    "rebuilds",
-    [
-        pytest.param(each, id=each.problem, marks=[pytest.mark.data] if "instances" in each.options else [])
-        for each in papers.EVALUATIONS
-    ],
-)
-def test_the_papers_methods_have_their_stored_results(rebuilds):
-    stored = json.loads(papers.FIGURES_FILE.read_text("utf-8"))[rebuilds.problem]
+@pytest.mark.data
+@pytest.mark.slow
+def test_the_task_agents_earn_their_stored_results_on_the_published_instance():
+    stored = json.loads(papers.FIGURES_FILE.read_text("utf-8"))
 
-    # Online learners amplify the differences in rounding between processors.
-    assert papers.measure(rebuilds)["costs"] == pytest.approx(stored["costs"], rel=0.05)
+    assert papers.measure_task_agents() == pytest.approx(stored, rel=0.05)
 
 
 def test_the_table_of_knapsack_rls_claim_is_what_the_stored_figures_give():

@@ -1,85 +1,124 @@
-"""Write the README's table of what became of the papers' methods.
+"""Write the README's table of what became of the four papers' claims.
 
 python -m benchmarks.pages.papers          # write it from the stored figures
-python -m benchmarks.pages.papers --rerun  # first evaluate again; this needs the real data
+python -m benchmarks.pages.papers --rerun  # first evaluate the task agents again; this needs the real data
+
+The other rows read the figures of other tables. Where a sentence gives a verdict, an assertion checks it.
 """
 
 import argparse
 import json
-from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import NamedTuple
+
+import numpy as np
 
 import allocenv
-from allocenv.core.reporting.differences import format_difference
-from allocenv.evaluation.analysis.summary import best_rule, summarize
-from allocenv.evaluation.tables.text import markdown_grid
+from allocenv.core.reporting.statistics import difference_interval
+from allocenv.evaluation.analysis.summary import summarize
+from allocenv.evaluation.files.result_files import read_results
+from allocenv.evaluation.results import Results
 from allocenv.utils.files.io import write_atomically
+from benchmarks.pages import knapsack_claim, online_agents
 from benchmarks.pages.marks import ROOT, STORED, replace_table
+from benchmarks.smollm import report as smollm
+from benchmarks.smollm.runs import MAIN_PAIR, MAIN_RATE, STORED_RUNS, read_runs
 
-FIGURES_FILE = STORED / "papers.json"
-
-
-class Rebuilds(NamedTuple):
-    """An evaluation of papers' methods, which are given by their titles."""
-
-    problem: str
-    methods: Mapping[str, str]
-    measured_on: str
-    options: Mapping[str, Any] = {}
-    is_agent: bool = False  # the method ships as an agent, and is none of the problem's baselines
+FIGURES_FILE = STORED / "published_task.json"
+HEADERS = ("", "the paper claims", "our rebuild, in its setting", "with our changes")
 
 
-EVALUATIONS = (
-    Rebuilds("vm", {"VMR2L": "vmr2l"}, "simulated clusters", {"instances": "t1"}),
-    Rebuilds(
-        "storage",
-        {"Sibyl": "sibyl", "Harmonia": "harmonia"},
-        "one recorded disk",
-        {"instances": "cloudphysics", "seeds": 3},
-    ),
-    Rebuilds(
-        "task",
-        {"Two-stage task allocation": "task_preassign_sac", "The same, with our additions": "task_preassign"},
-        "the published instance",
-        {"instances": "published", "mode": "paper"},
-        is_agent=True,
-    ),
-    Rebuilds("budget", {"Knapsack RL": "knapsack_rl"}, "synthetic prompts", {"limit": 100}),
-)
+class Row(NamedTuple):
+    """The papers behind one problem, and a sentence for each of the other `HEADERS`."""
+
+    papers: str
+    claim: str
+    rebuild: str
+    changed: str
 
 
-def measure(rebuilds: Rebuilds) -> dict[str, Any]:
-    """Return the names of the two baselines, and the mean cost of each method."""
-    names = list(rebuilds.methods.values())
-    agents, others = (names, []) if rebuilds.is_agent else (None, names)
-    results = allocenv.evaluate(rebuilds.problem, agents, against=["naive,heuristic", *others], **rebuilds.options)
-
-    costs = {summary.method: summary.objective.mean for summary in summarize(results)}
-    return {"naive": results.naive, "heuristic": best_rule(results), "costs": costs}
+def measure_task_agents() -> dict[str, float]:
+    """Return the net value that each method earns on the task paper's published instance, under its rules."""
+    agents = {name: name for name in ("task_preassign_sac", "task_preassign")}
+    results = allocenv.evaluate("task", agents, against="round_genetic", instances="published", mode="paper")
+    return _mean_objectives(results)
 
 
 def table() -> str:
     """Return the table of the stored figures."""
-    stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))
+    rows = [HEADERS, ["---"] * len(HEADERS), _vm_row(), _storage_row(), _task_row(), _budget_row()]
+    return "".join(f"| {' | '.join(cells)} |\n" for cells in rows)
 
-    rows = []
-    for rebuilds in EVALUATIONS:
-        figures = stored[rebuilds.problem]
-        costs = figures["costs"]
-        baseline_costs = (costs[figures["naive"]], costs[figures["heuristic"]])
-        for title, method in rebuilds.methods.items():
-            differences = [format_difference(costs[method] - cost, cost) for cost in baseline_costs]
-            rows.append([title, *differences, rebuilds.measured_on])
-    return markdown_grid(["our rebuild of", "vs. naive", "vs. best heuristic", "measured on"], rows) + "\n"
+
+def _vm_row() -> Row:
+    rates = _mean_objectives(read_results(STORED / "vm-instances"))
+    assert rates["vmr2l"] < 1.01 * rates["exact"]
+
+    return Row(
+        "[VMR2L](https://arxiv.org/abs/2505.17359)",
+        "Its plans are nearly optimal.",
+        f"With our features, its fragment rate is {rates['vmr2l']:.3f}, and the optimum {rates['exact']:.3f}.",
+        f"A graph network reaches {rates['two_stage']:.3f} on unseen VM sizes.",
+    )
+
+
+def _storage_row() -> Row:
+    for agent in ("sibyl", "harmonia"):  # each has a setting of the same name
+        assert online_agents.ratio(agent, agent, "cde").high > 1
+    over_cde = online_agents.ratio("harmonia", "page_value", "cde")
+    over_heat = online_agents.ratio("harmonia", "page_value", "heat")
+    assert over_heat.low < 1 < over_heat.high
+
+    return Row(
+        "[Sibyl](https://arxiv.org/abs/2205.07394), [Harmonia](https://arxiv.org/abs/2503.20507)",
+        "They beat heuristics such as CDE.",
+        "Neither beats CDE, given free evictions (Sibyl) or idle time (Harmonia).",
+        f"Learning each page's next use cuts CDE's latency by {1 - over_cde.mean:.0%} given idle time, "
+        "as our heuristic does.",
+    )
+
+
+def _task_row() -> Row:
+    earned = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))
+    assert earned["task_preassign_sac"] < earned["round_genetic"]
+
+    return Row(
+        "[Task allocation](https://arxiv.org/abs/2407.00496)",
+        "It beats a genetic algorithm.",
+        f"Its training loses, earning {earned['task_preassign_sac']:.1f} against {earned['round_genetic']:.1f}.",
+        f"With REINFORCE and a price on waiting, it earns {earned['task_preassign']:.1f}.",
+    )
+
+
+def _budget_row() -> Row:
+    figures = knapsack_claim.stored_figures()["grpo"]
+    knapsack, equal = (np.mean(figures[method]["effective_gradients"]) for method in ("knapsack_rl", "equal_8"))
+
+    accuracy = smollm.ACCURACIES["final greedy"]
+    all_methods = smollm.Comparison(read_runs(STORED_RUNS), MAIN_RATE)
+    assert all_methods.values("knapsack_rl", accuracy).mean() <= all_methods.values("equal_8", accuracy).mean()
+
+    equal_groups, retry = (smollm.retry_comparison().values(method, accuracy) for method in MAIN_PAIR)
+    points = difference_interval(100 * (retry - equal_groups))
+    assert points.low > 0
+
+    return Row(
+        "[Knapsack RL](https://arxiv.org/abs/2509.25849)",
+        "It yields 20–40% more useful rollouts, and higher accuracy.",
+        f"It yields {knapsack / equal - 1:.0%} more, but raised no accuracy.",
+        f"Retrying failed prompts adds {points.mean:.1f} ± {points.margin:.1f} points of accuracy.",
+    )
+
+
+def _mean_objectives(results: Results) -> dict[str, float]:
+    return {summary.method: results.objective_label.natural(summary.objective.mean) for summary in summarize(results)}
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--rerun", action="store_true", help="evaluate the methods again")
+    parser.add_argument("--rerun", action="store_true", help="evaluate the task agents again")
 
     if parser.parse_args().rerun:
-        figures = {rebuilds.problem: measure(rebuilds) for rebuilds in EVALUATIONS}
-        write_atomically(FIGURES_FILE, json.dumps(figures, indent=1) + "\n")
+        write_atomically(FIGURES_FILE, json.dumps(measure_task_agents(), indent=1) + "\n")
     replace_table(ROOT / "README.md", "papers", table())
 
 

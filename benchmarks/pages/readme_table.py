@@ -24,6 +24,7 @@ from allocenv.utils.code.provenance import provenance
 from allocenv.utils.files.io import write_atomically
 from benchmarks.leaderboard.cells import fresh_seeds
 from benchmarks.pages.marks import ROOT, STORED, replace_table
+from benchmarks.pages.recorded_systems import agents_difference
 
 README = ROOT / "README.md"
 RESULTS_PAGE = ROOT / "docs" / "results" / "README.md"
@@ -118,9 +119,9 @@ def _recorded_paragraph() -> str:
 
     return (
         f"**[Recorded systems](docs/results/recorded_systems.md).** Our pretrained agents are {clusters} than the best "
-        f"heuristic on Google's clusters, and tie on emergency calls. They are {disks.removesuffix(NOT_SIGNIFICANT)} on "
-        f"three disks, which are too few to be sure, and {language_model} in training a small language model. The "
-        "budget's objective is only a proxy for what such a model learns.\n"
+        f"heuristic on Google's clusters, and tie on emergency calls. They are {language_model} in training a small "
+        "language model, for which the budget's objective is only a proxy. On three disks, too few to be sure, they "
+        f"are {disks.removesuffix(NOT_SIGNIFICANT)}; learning online catches up there, without a clear win.\n"
     )
 
 
