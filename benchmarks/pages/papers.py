@@ -93,7 +93,7 @@ def _budget_row() -> Row:
     figures = knapsack_claim.stored_figures()["grpo"]
     knapsack, equal = (np.mean(figures[method]["effective_gradients"]) for method in ("knapsack_rl", "equal_8"))
 
-    accuracy = smollm.ACCURACIES["final greedy"]
+    accuracy = smollm.ACCURACIES["mean greedy"]
     all_methods = smollm.Comparison(read_runs(STORED_RUNS), MAIN_RATE)
     assert all_methods.values("knapsack_rl", accuracy).mean() <= all_methods.values("equal_8", accuracy).mean()
 
@@ -105,7 +105,7 @@ def _budget_row() -> Row:
         "[Knapsack RL](https://arxiv.org/abs/2509.25849)",
         "It yields 20–40% more useful rollouts, and higher accuracy.",
         f"It yields {knapsack / equal - 1:.0%} more, but raised no accuracy.",
-        f"Retrying failed prompts adds {points.mean:.1f} ± {points.margin:.1f} points of accuracy.",
+        f"Retrying failed prompts adds {points.mean:.1f} ± {points.margin:.1f} points of accuracy during training.",
     )
 
 
