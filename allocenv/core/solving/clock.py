@@ -59,7 +59,7 @@ def charge(seconds: float) -> float:
     """
     counted_time = _counted_time.get()
     if counted_time is not None:
-        counted_time.value += seconds
+        counted_time.value += float(seconds)  # comparing a NumPy number gives a boolean that JSON refuses
     return now()
 
 
