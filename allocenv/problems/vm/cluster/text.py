@@ -12,11 +12,16 @@ def resolve_machine_names(names: Iterable[str], machines: Collection[str]) -> li
 
     A name that matches no machine, or several, is returned unchanged.
     """
+    exact_names = set(machines)
+
     resolved_names = []
     for name in names:
+        if name in exact_names:
+            resolved_names.append(name)
+            continue
+
         matches = [machine for machine in machines if machine.startswith(f"{name}.") or name.startswith(f"{machine}.")]
-        is_alias = len(matches) == 1 and name not in machines
-        resolved_names.append(matches[0] if is_alias else name)
+        resolved_names.append(matches[0] if len(matches) == 1 else name)
     return list(dict.fromkeys(resolved_names))
 
 

@@ -32,9 +32,10 @@ Plans relieve overloaded machines first, and move no VMs to them.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from decimal import Decimal
+from functools import cache, partial
 from itertools import combinations
 from math import comb
 from os.path import exists, isdir
@@ -116,7 +117,8 @@ def read_table(path: str | Path, overcommit: float | None = None) -> Cluster:
 
     host_millicores = {row["id"]: _parse_size(row, round_up=False).cpu for row in pm_rows}
     pending_rows = [row for row in vm_rows if not row["pm"]]
-    pending_vms = [_parse_pending_vm(row, extended_resources, pms, host_millicores) for row in pending_rows]
+    hosts_fn = cache(partial(_large_enough_pms, pms, host_millicores))  # many VMs have the same size
+    pending_vms = [_parse_pending_vm(row, extended_resources, hosts_fn) for row in pending_rows]
 
     feasible_pms, overloads = raise_overloaded_capacity(list(pms.values()), vms)
     cluster = build_with_waiting(str(folder), feasible_pms, vms, _parse_groups(vm_rows), {}, pending_vms)
@@ -343,21 +345,19 @@ def _emptiest_nodes(pm: PM, free: Sequence[Mapping[str, int]], size: _Size) -> t
 
 
 def _parse_pending_vm(
-    row: CsvRow, extended_resources: Sequence[str], pms: Mapping[str, PM], host_millicores: Mapping[str, int]
+    row: CsvRow, extended_resources: Sequence[str], hosts_fn: Callable[[_Size, int], frozenset[str]]
 ) -> Waiting:
     """Parse a VM that has no machine. It takes the stated number of NUMA nodes, or as few as can hold it."""
     size = _parse_size(row, round_up=True)
-    # A VM's vCPUs may share cores with other VMs, but not with each other.
-    candidates = [pm for pm in pms.values() if host_millicores[pm.id] >= size.cpu]
 
     if row["numa_nodes"]:
         n_nodes = 1 + row["numa_nodes"].count("+")
     else:
-        possible_counts = (n for n in range(1, MAX_NUMA_NODES + 1) if _large_enough_pms(candidates, size, n))
+        possible_counts = (n for n in range(1, MAX_NUMA_NODES + 1) if hosts_fn(size, n))
         n_nodes = next(possible_counts, 1)
 
     vm = _parse_vm(row, extended_resources, tuple(range(n_nodes)), size)
-    may_run_on = _large_enough_pms(candidates, size, n_nodes)
+    may_run_on = hosts_fn(size, n_nodes)
     if vm.may_run_on is not None:
         may_run_on &= vm.may_run_on
 
@@ -365,10 +365,14 @@ def _parse_pending_vm(
     return Waiting(replace(vm, may_run_on=may_run_on), reason=reason)
 
 
-def _large_enough_pms(pms: Sequence[PM], size: _Size, n_nodes: int) -> frozenset[str]:
+def _large_enough_pms(
+    pms: Mapping[str, PM], host_millicores: Mapping[str, int], size: _Size, n_nodes: int
+) -> frozenset[str]:
     """Return the ids of the machines that could hold the VM on `n_nodes` NUMA nodes if they were empty."""
+    # A VM's vCPUs may share cores with other VMs, but not with each other.
+    candidates = (pm for pm in pms.values() if host_millicores[pm.id] >= size.cpu)
     node_demand = size.per_node(n_nodes)
-    return frozenset(pm.id for pm in pms if sum(node_demand.fits_in(cell) for cell in pm.cells) >= n_nodes)
+    return frozenset(pm.id for pm in candidates if sum(node_demand.fits_in(cell) for cell in pm.cells) >= n_nodes)
 
 
 def _parse_groups(rows: Sequence[CsvRow]) -> list[Group]:
