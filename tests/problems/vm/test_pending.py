@@ -44,7 +44,7 @@ def test_ejection_needs_only_one_migration_where_one_is_enough():
             continue
 
         optimal_moves = search_reachable(cluster, problem.compiled_objective, 1, np.inf).moves
-        moves = eject(cluster, problem.compiled_objective, 10, n_attempts=1)
+        moves = eject(cluster, problem.compiled_objective, max_moves=10, max_migrations=10)
 
         replay(cluster, moves)  # asserts that every move is legal
         if len(optimal_moves) == 2:  # one migration, then the placement of the waiting VM

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from typing import TypeAlias
 
 import numpy as np
@@ -20,7 +21,7 @@ from allocenv.problems.vm.solvers.baselines import filter_score, pop, vector_pac
 from allocenv.problems.vm.solvers.best_fit import best_fit
 from allocenv.problems.vm.solvers.exact.solver import TOLERANCE, solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
-from allocenv.problems.vm.solvers.large.divide_and_conquer import Divided, is_large
+from allocenv.problems.vm.solvers.large.divide_and_conquer import MIN_PARTS, PMS_PER_PART, Divided, is_large
 from allocenv.problems.vm.solvers.linear import solve_linearly
 from allocenv.problems.vm.solvers.look_ahead import Completion, LookAhead
 from allocenv.problems.vm.solvers.ordering import order_moves
@@ -35,6 +36,8 @@ from allocenv.problems.vm.solvers.ruin_recreate import ruin_and_recreate
 # The attempt to prove that no more waiting VMs can be placed
 PROOF_TIME_FRACTION = 0.5
 MAX_PMS_FOR_PROOF = 6
+
+PMS_PER_BALANCED_PART = 125
 
 
 #: Returns legal moves (VM, machine, variant), [n, 3].
@@ -68,13 +71,29 @@ def _best_fit(problem: VMRescheduling, cluster: Cluster, options: SolverOptions)
 
 def _solve_by_best_fit(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> Solution:
     """Follow the rule. With many sizes of VM it takes quadratic time, so a large cluster is divided."""
-    solver = Divided(_best_fit_on_part, max_rounds=1) if is_large(problem) else as_solver("best_fit", _best_fit)
+    solver = (
+        Divided(partial(_solve_part, _best_fit), max_rounds=1)
+        if is_large(problem)
+        else as_solver("best_fit", _best_fit)
+    )
     return solver(problem, cluster, options)
 
 
-def _best_fit_on_part(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> Solution:
-    """Return the rule's plan without replaying it. `Divided` does that, and compares it with the start."""
-    moves = _best_fit(problem, cluster, options)
+def _balance_greedily(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> Solution:
+    """Follow `greedy`. Each move fills the machine that all VMs preferred, and they all have to look for another.
+
+    So even a single move is slow on a large cluster, which is divided whatever the move limit.
+    """
+    n_parts = cluster.n_pms // PMS_PER_BALANCED_PART
+    solver = SOLVERS["greedy"].solver
+    if cluster.n_pms >= MIN_PARTS * PMS_PER_PART:
+        solver = Divided(partial(_solve_part, _greedy), n_parts=n_parts, max_rounds=1)
+    return solver(problem, cluster, options)
+
+
+def _solve_part(search: Search, problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> Solution:
+    """Return a rule's plan without replaying it. `Divided` does that, and compares it with the start."""
+    moves = search(problem, cluster, options)
     objective = objective_of(cluster.after_moves(moves.tolist()), problem.compiled_objective)
     return Solution(actions_of(problem, moves), objective)
 
@@ -153,7 +172,10 @@ def _baseline_spec(name: str, baseline: Baseline) -> SolverSpec:
 
 
 def _ejection(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
-    return eject(cluster, problem.compiled_objective, problem.max_moves, n_attempts=1, seconds=options.seconds)
+    max_migrations = _max_migrations(problem, cluster)
+    if max_migrations < 0:  # the budget was not meant for all waiting VMs
+        max_migrations = problem.max_moves
+    return eject(cluster, problem.compiled_objective, problem.max_moves, max_migrations, options.seconds)
 
 
 def _room(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> IntArray:
@@ -213,7 +235,7 @@ SOLVERS = {
     "pop": _baseline_spec("pop", pop),
 }
 
-# Where `best_fit` is the best rule, the VMs have many sizes, and annealing is the better search.
+# Where `best_fit` is the best rule, the VMs have many sizes, and annealing is the better search. Elsewhere it may be.
 SINGLE_NODE_SOLVERS = SOLVERS | {
     "best_fit": SolverSpec(_solve_by_best_fit, "quick"),
     "look_ahead": SolverSpec(LookAhead().solve, "start"),
@@ -230,7 +252,7 @@ EMPTYING_SOLVERS = EMPTYING_TO_GOAL_SOLVERS | {
     "emptying": SolverSpec(as_solver("emptying", _emptying), "anytime"),
 }
 
-BALANCING_SOLVERS = {name: SOLVERS[name] for name in ("greedy", "ruin_recreate")}
+BALANCING_SOLVERS = {"greedy": SolverSpec(_balance_greedily, "quick"), "ruin_recreate": SOLVERS["ruin_recreate"]}
 
 # The exact models, and POP with them, count chunks of single resources, and VMR2L's two rules rank VMs by the
 # remainders of such chunks.

@@ -13,9 +13,10 @@ from allocenv.problems.vm.reward.objective import CompiledObjective
 from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, HOME_VARIANT, VARIANT, Layout, build_layout, copy_layout
 from allocenv.problems.vm.solvers.moves import apply_move, is_legal, leave_gain
 from allocenv.problems.vm.solvers.ordering import order_on_layout
-from allocenv.problems.vm.solvers.packing.ejection import allocate_scratch, place_by_ejection
+from allocenv.problems.vm.solvers.packing.ejection import allocate_scratch, place_in_order
 
 DEFAULT_ITERATIONS = 200
+MAX_PLAN_LENGTH = 600  # ordering the moves takes cubic time, and the iterations would hardly change a longer plan
 MAX_UNPLACED = 3  # placed VMs that go back to waiting in one iteration
 WEIGHT_NOISE = 1.0  # the standard deviation of the log-normal weights of the resources
 
@@ -40,6 +41,9 @@ def shorten_plan(
     Each iteration works on the final placement: a few placed VMs go back to waiting, every VM that can return home
     does so, and ejection then makes room for the waiting VMs again.
     """
+    if len(moves) > MAX_PLAN_LENGTH:
+        return list(moves)
+
     search = _PlanShortener(cluster, weights)
     deadline = clock.now() + seconds
 
@@ -54,7 +58,7 @@ def shorten_plan(
 
         candidate = copy_layout(current)
         search.destroy(candidate)
-        search.repair(candidate, current_score.n_migrations)
+        search.repair(candidate, current_score.n_migrations, deadline)
         score = search.score_placement(candidate)
         if score > current_score:
             continue
@@ -97,16 +101,16 @@ class _PlanShortener:
             if is_legal(layout, vm, *home):
                 apply_move(layout, vm, *home)
 
-    def repair(self, layout: Layout, max_migrations: int) -> None:
+    def repair(self, layout: Layout, max_migrations: int, deadline: float) -> None:
         """Place waiting VMs by ejection, most important first, breaking ties at random."""
         noise = self.rng.lognormal(0.0, WEIGHT_NOISE, len(self.scratch.weight))
         scratch = self.scratch._replace(weight=self.scratch.weight * noise)
 
         unplaced_indices = self.rng.permutation(np.flatnonzero(~self._is_placed(layout)))
         order = unplaced_indices[np.argsort(-self.value[unplaced_indices], kind="stable")]
-        for vm in self.waiting[order].tolist():
-            migrations_left = max_migrations - len(self._migrated_vms(layout))
-            place_by_ejection(layout, scratch, vm, migrations_left + 1)  # placing the VM is not a migration
+        migrations_left = max_migrations - len(self._migrated_vms(layout))
+        max_moves = migrations_left + len(order)
+        place_in_order(layout, scratch, self.waiting[order].tolist(), max_moves, migrations_left, deadline)
 
     def layout_after(self, moves: Sequence[Move]) -> Layout:
         layout = copy_layout(self.home)

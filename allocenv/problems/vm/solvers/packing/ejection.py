@@ -2,7 +2,10 @@
 
 For each waiting VM, the most important first, it finds the machine from which the fewest VMs must leave, all of which
 find room elsewhere. A victim may in turn eject one VM (ejection chains: Glover, Discrete Applied Mathematics 65, 1996).
-This takes milliseconds. `room.py` places more VMs, with more moves.
+`room.py` places more VMs, with more moves.
+
+A VM that fits takes one pass over the machines. For any other, the machines that lack least are tried first. Each
+victim takes another pass, so the larger the cluster is, the fewer sets of victims are tried.
 """
 
 from typing import NamedTuple
@@ -21,12 +24,13 @@ from allocenv.problems.vm.solvers.layout import (
     ACTIVE,
     BIN,
     FIRST,
+    N_HELD,
     NEXT,
+    PROFILE,
     SHAPE,
     VARIANT,
     Layout,
     build_layout,
-    copy_layout,
 )
 from allocenv.problems.vm.solvers.moves import (
     N_LOG_COLUMNS,
@@ -44,11 +48,15 @@ from allocenv.problems.vm.solvers.moves import (
 MAX_VICTIMS = 3  # VMs that leave a machine for one waiting VM
 MAX_CANDIDATES = 16  # VMs of a machine that are considered as victims
 MAX_CHAIN = 2 * MAX_VICTIMS + 1  # moves for one waiting VM
+MAX_MACHINES = 128  # on which victims are sought
 SLACK_WEIGHT = 1e-3  # the penalty per machine's worth of slack, in moves; small enough to only break ties
 
-# The standard deviations of the log-normal noise in all attempts but the first
-WEIGHT_NOISE = 1.5
-SIZE_NOISE = 0.3
+#: The kinds of chain, shortest first: the number of victims, and whether a victim may eject another VM.
+CHAIN_KINDS = ((1, False), (2, False), (1, True), (3, False), (2, True))
+
+# The number of machines that are looked at as targets, for one kind of chain
+MAX_LOOKUPS = 2_000_000  # before it is given up
+MAX_LOOKUPS_TO_IMPROVE = 30_000  # before the best chain so far is good enough
 
 
 @by_address
@@ -56,7 +64,11 @@ class Scratch(NamedTuple):
     """The working arrays of the search for one waiting VM."""
 
     weight: Array  # [R]  the resource weights for slack, the capacity that a move leaves free on its target
-    candidates: LongArray  # [MAX_CANDIDATES]  the VMs of a machine that may leave
+    machines: LongArray  # [MAX_MACHINES]  those on which room can be made, the one that lacks least first
+    lack: Array  # [MAX_MACHINES]  the weighted amounts that each of them lacks
+    n_lookups: LongArray  # [1]
+    candidates: LongArray  # [MAX_CANDIDATES]  the VMs of a machine that may leave, the smallest first
+    sizes: Array  # [MAX_CANDIDATES]  their weighted demands
     choice: LongArray  # [MAX_VICTIMS]  ascending indices into `candidates`
     victims: LongArray  # [MAX_VICTIMS]  the candidates selected by `choice`
     second_victim: LongArray  # [1]  a VM that a victim ejects in turn
@@ -65,38 +77,53 @@ class Scratch(NamedTuple):
 
 
 def eject(
-    cluster: Cluster, weights: CompiledObjective, max_moves: int, n_attempts: int, seconds: float = np.inf
+    cluster: Cluster, weights: CompiledObjective, max_moves: int, max_migrations: int, seconds: float = np.inf
 ) -> IntArray:
-    """Return at most `max_moves` moves (VM, machine, variant), [n, 3], that place each waiting VM once it has room.
+    """Return moves (VM, machine, variant), [n, 3], that place each waiting VM once it has room.
 
-    The best of `n_attempts` attempts is kept. All but the first use random resource weights, which varies the target
-    machines and the order of equally important VMs.
+    Args:
+        cluster: the initial cluster, with its waiting VMs on placeholders.
+        weights: the `pending` objective.
+        max_moves: the maximum number of moves, including those that place a VM.
+        max_migrations: the maximum number of moves of running VMs.
+        seconds: the time for making room. After it, only the VMs that fit as they are get a place.
     """
-    home = build_layout(cluster, weights)
+    layout = build_layout(cluster, weights)
     deadline = clock.tick() + seconds
-    value_of = {vm: leave_gain(home, vm) for vm in np.flatnonzero(waiting_mask(cluster)).tolist()}
-    scratch = allocate_scratch(home, weights)
-    rng = np.random.default_rng(0)
+    scratch = allocate_scratch(layout, weights)
 
-    best_moves: list[Move] = []
-    best_score = (0.0, 0)
-    for attempt in range(n_attempts):
-        noise = 0.0 if attempt == 0 else 1.0
-        weight = scratch.weight * rng.lognormal(0.0, WEIGHT_NOISE * noise, len(scratch.weight))
-        size = (home.demand[home.vms[:, SHAPE], 0] * weight).max(axis=1)
-        size *= rng.lognormal(0.0, SIZE_NOISE * noise, cluster.n_vms)
+    size = (layout.demand[layout.vms[:, SHAPE], 0] * scratch.weight).max(axis=1)
+    waiting = sorted(np.flatnonzero(waiting_mask(cluster)).tolist(), key=lambda vm: (-leave_gain(layout, vm), size[vm]))
 
-        order = sorted(value_of, key=lambda vm: (-value_of[vm], size[vm]))
-        moves = _place_in_order(copy_layout(home), scratch._replace(weight=weight), order, max_moves, deadline)
+    moves = place_in_order(layout, scratch, waiting, max_moves, max_migrations, deadline)
+    return np.array(moves, np.int32).reshape(-1, N_MOVE_COLUMNS)
 
-        score = (sum(value_of.get(vm, 0.0) for vm, _, _ in moves), -len(moves))
-        if score > best_score:
-            best_moves = moves
-            best_score = score
-        if clock.tick() >= deadline or not value_of:
-            break
 
-    return np.array(best_moves, np.int32).reshape(-1, N_MOVE_COLUMNS)
+def place_in_order(
+    layout: Layout, scratch: Scratch, waiting: list[int], max_moves: int, max_migrations: int, deadline: float
+) -> list[Move]:
+    """Place the waiting VMs in this order, and return the moves. `eject` describes the limits."""
+    moves: list[Move] = []
+    failed_profiles: set[int] = set()  # since the last move; their other VMs would fail too
+    while True:  # moves for one VM may make room for an earlier one
+        unplaced = []
+        for vm in waiting:
+            has_time = clock.tick() < deadline
+            max_length = min(max_moves - len(moves), 1 + max_migrations if has_time else 1)
+            profile = layout.vms[vm, PROFILE]
+
+            chain = [] if profile in failed_profiles else _place(layout, scratch, vm, max_length)
+            if chain:
+                moves += chain
+                max_migrations -= len(chain) - 1
+                failed_profiles.clear()
+            else:
+                unplaced.append(vm)
+                failed_profiles.add(profile)
+
+        if len(unplaced) == len(waiting):
+            return moves
+        waiting = unplaced
 
 
 def allocate_scratch(layout: Layout, weights: CompiledObjective) -> Scratch:
@@ -106,7 +133,11 @@ def allocate_scratch(layout: Layout, weights: CompiledObjective) -> Scratch:
 
     return Scratch(
         weight=weight,
+        machines=np.empty(MAX_MACHINES, np.int64),
+        lack=np.empty(MAX_MACHINES),
+        n_lookups=np.zeros(1, np.int64),
         candidates=np.empty(MAX_CANDIDATES, np.int64),
+        sizes=np.empty(MAX_CANDIDATES),
         choice=np.empty(MAX_VICTIMS, np.int64),
         victims=np.empty(MAX_VICTIMS, np.int64),
         second_victim=np.empty(1, np.int64),
@@ -115,7 +146,7 @@ def allocate_scratch(layout: Layout, weights: CompiledObjective) -> Scratch:
     )
 
 
-def place_by_ejection(layout: Layout, scratch: Scratch, vm: int, max_moves: int) -> list[Move]:
+def _place(layout: Layout, scratch: Scratch, vm: int, max_moves: int) -> list[Move]:
     """Place a waiting VM with as few moves as possible, and return them (an empty list on failure)."""
     n_moves = _find_chain(layout, scratch, vm, max_moves)
     moves = [(moved_vm, pm, variant) for moved_vm, pm, variant in scratch.best_chain[:n_moves].tolist()]
@@ -124,56 +155,96 @@ def place_by_ejection(layout: Layout, scratch: Scratch, vm: int, max_moves: int)
     return moves
 
 
-def _place_in_order(layout: Layout, scratch: Scratch, vms: list[int], max_moves: int, deadline: float) -> list[Move]:
-    """Place the waiting VMs in this order. Passes are repeated, since moves for one VM may make room for another."""
-    moves: list[Move] = []
-    while True:
-        unplaced = []
-        for vm in vms:
-            chain = place_by_ejection(layout, scratch, vm, max_moves - len(moves)) if clock.tick() < deadline else []
-            moves += chain
-            if not chain:
-                unplaced.append(vm)
-
-        if len(unplaced) == len(vms):
-            return moves
-        vms = unplaced
-
-
 @kernel
 def _find_chain(layout: Layout, scratch: Scratch, vm: int, max_moves: int) -> int:
     """Write the best moves that place the VM into `best_chain`, and return their number, or 0 if there are none."""
+    if max_moves >= 1 and _move_to_tightest(layout, scratch, vm, layout.vms[vm, BIN], False, 0) < np.inf:
+        undo_move(layout, scratch.chain, 0)
+        _keep_chain(scratch, 1)
+        return 1
+    if max_moves <= 1:
+        return 0
+
+    n_machines = _list_machines(layout, scratch, vm)
+    for n_victims, may_eject in CHAIN_KINDS:
+        if n_victims + may_eject < max_moves:
+            length = _find_chain_of_kind(layout, scratch, vm, n_machines, n_victims, may_eject, max_moves)
+            if length:
+                return length
+    return 0
+
+
+@kernel
+def _find_chain_of_kind(
+    layout: Layout, scratch: Scratch, vm: int, n_machines: int, n_victims: int, may_eject: bool, max_moves: int
+) -> int:
+    """Like `_find_chain`, but only for one of the CHAIN_KINDS, on the first `n_machines` of `scratch.machines`."""
     best_score = np.inf
     best_length = 0
+    scratch.n_lookups[0] = 0
 
-    # Try the fewest victims first, and stop once more victims cannot give a shorter chain.
-    for n_victims in range(MAX_VICTIMS + 1):
-        min_length = n_victims + 1
-        if min_length > max_moves or 0 < best_length <= min_length:
-            break
+    for pm in scratch.machines[:n_machines]:
+        n_candidates = _list_candidates(layout, scratch, pm)
+        has_choice = _first_combination(scratch.choice, n_victims, n_candidates)
+        while has_choice:
+            if _has_looked_enough(scratch, best_length > 0):
+                return best_length
 
-        for pm in range(layout.pms.shape[0]):
-            if not layout.pms[pm, ACTIVE] or not is_permitted(layout, vm, pm):
-                continue
-
-            # Start from the first combination of the machine's VMs.
-            n_candidates = _list_candidates(layout, scratch, pm)
-            for i in range(n_victims):
-                scratch.choice[i] = i
-
-            # Try each combination whose departure would make room.
-            has_choice = n_victims <= n_candidates
-            while has_choice:
-                for i in range(n_victims):
-                    scratch.victims[i] = scratch.candidates[scratch.choice[i]]
-                if _has_room_without(layout, vm, pm, scratch.victims, n_victims):
-                    score, length = _try_chain(layout, scratch, vm, pm, n_victims)
-                    if length <= max_moves and score < best_score:
-                        best_score = score
-                        best_length = length
-                        _keep_chain(scratch, length)
-                has_choice = _next_combination(scratch.choice, n_victims, n_candidates)
+            if _choice_makes_room(layout, scratch, vm, pm, n_victims):
+                score, length = _try_chain(layout, scratch, vm, pm, n_victims, may_eject)
+                if length <= max_moves and score < best_score:
+                    best_score = score
+                    best_length = length
+                    _keep_chain(scratch, length)
+            has_choice = _next_combination(scratch.choice, n_victims, n_candidates)
     return best_length
+
+
+@kernel
+def _has_looked_enough(scratch: Scratch, has_result: bool) -> bool:
+    is_enough: bool = scratch.n_lookups[0] > (MAX_LOOKUPS_TO_IMPROVE if has_result else MAX_LOOKUPS)
+    return is_enough
+
+
+@kernel
+def _list_machines(layout: Layout, scratch: Scratch, vm: int) -> int:
+    """List the machines that lack least, among those where a few victims would make room. Return their number."""
+    n_machines = 0
+    for pm in range(layout.pms.shape[0]):
+        lack = _lack(layout, scratch, vm, pm)
+        if n_machines == MAX_MACHINES and lack >= scratch.lack[MAX_MACHINES - 1]:
+            continue
+        if layout.pms[pm, ACTIVE] and is_permitted(layout, vm, pm) and _can_make_room(layout, scratch, vm, pm):
+            n_machines = _insert_sorted(scratch.machines, scratch.lack, n_machines, pm, lack)
+    return n_machines
+
+
+@kernel
+def _lack(layout: Layout, scratch: Scratch, vm: int, pm: int) -> float:
+    """Return the weighted amounts that the machine lacks for the VM, as the variant for which they are least."""
+    shape = layout.vms[vm, SHAPE]
+    min_lack = np.inf
+    for variant in range(layout.n_variants[shape]):
+        lack = 0.0
+        for resource in range(scratch.weight.size):
+            missing = layout.demand[shape, variant, resource] - layout.free[pm, resource]
+            lack += scratch.weight[resource] * max(missing, 0)
+        min_lack = min(min_lack, lack)
+    return min_lack
+
+
+@kernel
+def _can_make_room(layout: Layout, scratch: Scratch, vm: int, pm: int) -> bool:
+    """Return whether the VM fits on the machine once at most MAX_VICTIMS have left it."""
+    n_candidates = _list_candidates(layout, scratch, pm)
+    if not _has_room_without(layout, vm, pm, scratch.candidates, n_candidates):
+        return False
+
+    n_victims = min(n_candidates, MAX_VICTIMS)
+    has_choice = _first_combination(scratch.choice, n_victims, n_candidates)
+    while has_choice and not _choice_makes_room(layout, scratch, vm, pm, n_victims):
+        has_choice = _next_combination(scratch.choice, n_victims, n_candidates)
+    return has_choice
 
 
 @kernel
@@ -183,10 +254,43 @@ def _list_candidates(layout: Layout, scratch: Scratch, pm: int) -> int:
     vm = layout.pms[pm, FIRST]
     while vm != NO_ITEM and n_candidates < MAX_CANDIDATES:
         if not is_displaced(layout.vms, vm):
-            scratch.candidates[n_candidates] = vm
-            n_candidates += 1
+            size = 0.0
+            for resource in range(scratch.weight.size):
+                size += scratch.weight[resource] * layout.demand[layout.vms[vm, SHAPE], 0, resource]
+            n_candidates = _insert_sorted(scratch.candidates, scratch.sizes, n_candidates, vm, size)
         vm = layout.vms[vm, NEXT]
     return n_candidates
+
+
+@kernel
+def _insert_sorted(items: LongArray, keys: Array, length: int, item: int, key: float) -> int:
+    """Insert an item into a list with ascending keys, and return its new length. A full list loses its last item."""
+    length = min(length + 1, len(items))
+    position = length - 1
+    while position > 0 and keys[position - 1] > key:
+        items[position] = items[position - 1]
+        keys[position] = keys[position - 1]
+        position -= 1
+
+    items[position] = item
+    keys[position] = key
+    return length
+
+
+@kernel
+def _choice_makes_room(layout: Layout, scratch: Scratch, vm: int, pm: int, n_victims: int) -> bool:
+    """Make the chosen candidates the `victims`, and return whether the VM fits once they have left."""
+    for i in range(n_victims):
+        scratch.victims[i] = scratch.candidates[scratch.choice[i]]
+    return _has_room_without(layout, vm, pm, scratch.victims, n_victims)
+
+
+@kernel
+def _first_combination(choice: LongArray, n_chosen: int, n_total: int) -> bool:
+    """Choose the first `n_chosen` out of `n_total`. Return False if there are too few."""
+    for i in range(n_chosen):
+        choice[i] = i
+    return n_chosen <= n_total
 
 
 @kernel
@@ -228,10 +332,12 @@ def _has_room_without(layout: Layout, vm: int, pm: int, victims: LongArray, n_vi
 
 
 @kernel
-def _try_chain(layout: Layout, scratch: Scratch, vm: int, pm: int, n_victims: int) -> tuple[float, int]:
+def _try_chain(
+    layout: Layout, scratch: Scratch, vm: int, pm: int, n_victims: int, may_eject: bool
+) -> tuple[float, int]:
     """Move the victims off the machine and the VM onto it, log the moves in `chain`, and undo them.
 
-    Each victim goes to its tightest fit. If it has none, it may eject another VM.
+    Each victim goes to its tightest fit. If it has none, and `may_eject` is set, it ejects another VM.
 
     Returns:
         The score, which is lower for better chains and infinite if the chain fails, and the number of moves.
@@ -243,7 +349,7 @@ def _try_chain(layout: Layout, scratch: Scratch, vm: int, pm: int, n_victims: in
     for i in range(n_victims):
         victim = scratch.victims[i]
         slack = _move_to_tightest(layout, scratch, victim, pm, False, length)
-        if slack == np.inf and n_victims < MAX_VICTIMS:
+        if slack == np.inf and may_eject:
             waiting_vm = vm if i == n_victims - 1 else NO_ITEM
             slack = _eject_for_victim(layout, scratch, victim, pm, waiting_vm, length)
             if slack < np.inf:
@@ -278,6 +384,9 @@ def _eject_for_victim(layout: Layout, scratch: Scratch, victim: int, pm: int, wa
     best_is_swap = False
 
     for target in range(layout.pms.shape[0]):
+        if _has_looked_enough(scratch, best_vm != NO_ITEM):
+            break
+        scratch.n_lookups[0] += layout.pms[target, N_HELD]
         if target == pm or not layout.pms[target, ACTIVE]:
             continue
 
@@ -335,24 +444,31 @@ def _move_to_tightest(layout: Layout, scratch: Scratch, vm: int, pm: int, onto_p
 
     The move is logged at `position` of the chain. Returns its slack, or infinity if there is no legal move.
     """
+    free, demand, weight = layout.free, layout.demand, scratch.weight
+    source = layout.vms[vm, BIN]
     shape = layout.vms[vm, SHAPE]
+    n_variants = layout.n_variants[shape]
+
     min_slack = np.inf
     best_pm = NO_PM
     best_variant = NO_VARIANT
 
-    for target in range(layout.pms.shape[0]):
-        if (target == pm) != onto_pm:
+    first_target, end = (pm, pm + 1) if onto_pm else (0, layout.pms.shape[0])
+    scratch.n_lookups[0] += end - first_target
+    for target in range(first_target, end):
+        if target == pm and not onto_pm:
             continue
-        for variant in range(layout.n_variants[shape]):
-            if not is_legal(layout, vm, target, variant):
-                continue
-
+        for variant in range(n_variants):
             # The slack is the weighted capacity that would be left free.
             slack = 0.0
-            for resource in range(scratch.weight.size):
-                free_after = layout.free[target, resource] - layout.demand[shape, variant, resource]
-                slack += scratch.weight[resource] * free_after
-            if slack < min_slack:
+            has_room = True
+            for resource in range(weight.size):
+                need = demand[shape, variant, resource]
+                slack += weight[resource] * (free[target, resource] - need)
+                has_room &= need <= max(free[target, resource], 0)
+
+            # Few machines get past the first test, which is twice as fast without branches.
+            if (slack < min_slack) & (has_room | (target == source)) and is_legal(layout, vm, target, variant):
                 min_slack = slack
                 best_pm = target
                 best_variant = variant

@@ -306,3 +306,13 @@ def test_the_rule_on_the_graph_does_not_join_the_planner():
 
     assert isinstance(portfolio["look_ahead"].solver, Divided)
     assert "linear" not in portfolio
+
+
+def test_a_large_cluster_is_balanced_in_parts_even_with_few_moves():
+    problem = VMRescheduling.on(calibrated_cluster(1000, np.random.default_rng(0)), objective="balance", max_moves=20)
+
+    solution = solve(default_portfolio(problem)["greedy"].solver, problem)
+
+    assert solution.found_by == "divided"
+    assert len(solution.actions) == 20
+    assert solution.objective < reference.value(problem.clusters.example, problem.compiled_objective)
