@@ -8,6 +8,7 @@ import numpy as np
 
 from allocenv.core import BoolArray
 from allocenv.core.resource_state import room_mask
+from allocenv.core.solving import clock
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.text import singular
 from allocenv.problems.vm.cluster.units import amount_text, in_mib
@@ -15,13 +16,12 @@ from allocenv.problems.vm.mutable_cluster import MutableCluster
 from allocenv.problems.vm.pending import placeholder_mask
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.reward.objective import BALANCED_RESOURCES, Objective
-from allocenv.problems.vm.solvers.greedy import greedy
+from allocenv.problems.vm.solvers.sweeps import improve_in_sweeps
 from allocenv.tools.vm.plan.transfers import Transfer, compile_for, replay_transfers, total_demand
 from allocenv.tools.vm.search.gpu_models import SEE_SWITCH, other_model_mask
 from allocenv.tools.vm.search.search import PortfolioSearch, SearchOutcome
 
-N_ATTEMPTS = 4  # searches that share the time limit, each trying to move fewer other VMs
-BALANCING_MOVES_PER_VM = 4  # load-balancing move budget for each VM that leaves a drained machine
+N_RETRIES = 4  # searches that share the time after the heuristic, each trying to move fewer other VMs
 
 UNKNOWN_PLACE = "found no place under simplified rules between pods; whether the real ones leave it one is not known"
 
@@ -43,30 +43,39 @@ def search_drain(
         max_moves: the maximum number of moves for the other VMs.
     """
     has_to_leave = placeholder_mask(evacuated)[evacuated.bin_of]
-    n_leaving = int(has_to_leave.sum())
+    deadline = clock.now() + seconds
 
-    best = None
-    best_score = _DrainScore(n_leaving + 1, 0)
-    for attempt in range(N_ATTEMPTS):
+    # The heuristic may take all the time, since a search that starts again would get no further.
+    problem = planning_problem(evacuated, "pending", max_moves)
+    best = outcome = search.heuristics_only(problem).run(problem, evacuated, max_moves, seconds, seed)
+    best_score = _score_of(best, has_to_leave)
+
+    retry_seconds = (deadline - clock.now()) / N_RETRIES
+    for retry in range(N_RETRIES):
+        if outcome.result.solution.optimal or best_score == _DrainScore(0, 0) or clock.now() >= deadline:
+            break
+        if retry > 0 and best_score.n_remaining == 0 and best_score.n_other_moves > 1:
+            max_moves = best_score.n_other_moves - 1
+
         problem = planning_problem(evacuated, "pending", max_moves)
-        outcome = search.run(problem, evacuated, max_moves, seconds / N_ATTEMPTS, seed + attempt)
-
-        n_placed = sum(bool(has_to_leave[vm]) for vm, _, _ in outcome.transfers)
-        score = _DrainScore(n_leaving - n_placed, len(outcome.transfers) - n_placed)
-        if score < best_score:
+        outcome = search.run(problem, evacuated, max_moves, retry_seconds, seed + retry)
+        if (score := _score_of(outcome, has_to_leave)) <= best_score:  # an equal plan may come with a proof
             best = outcome
             best_score = score
 
-        if outcome.result.solution.optimal or best_score == _DrainScore(0, 0):
-            break
-        if best_score.n_remaining == 0 and best_score.n_other_moves > 1:
-            max_moves = best_score.n_other_moves - 1
-
-    assert best is not None
-    return best._replace(transfers=_balance_targets(cluster, best.transfers, has_to_leave))
+    if best_score == _DrainScore(0, 0):  # more time could not improve it
+        best = best._replace(result=replace(best.result, out_of_time=False))
+    return best._replace(transfers=_balance_targets(cluster, best.transfers, has_to_leave, deadline))
 
 
-def _balance_targets(cluster: Cluster, transfers: list[Transfer], has_to_leave: BoolArray) -> list[Transfer]:
+def _score_of(outcome: SearchOutcome, has_to_leave: BoolArray) -> _DrainScore:
+    n_placed = sum(bool(has_to_leave[vm]) for vm, _, _ in outcome.transfers)
+    return _DrainScore(int(has_to_leave.sum()) - n_placed, len(outcome.transfers) - n_placed)
+
+
+def _balance_targets(
+    cluster: Cluster, transfers: list[Transfer], has_to_leave: BoolArray, deadline: float
+) -> list[Transfer]:
     """Retarget the VMs that have to leave, to even out the load.
 
     These VMs move last, so any set of targets with room for all of them is reachable.
@@ -78,7 +87,7 @@ def _balance_targets(cluster: Cluster, transfers: list[Transfer], has_to_leave: 
 
     after = replace(cluster.after_moves(transfers), movable=np.isin(np.arange(cluster.n_vms), leaving_vms))
     objective = planning_problem(after, "balance", max_moves=1).compiled_objective._replace(move_price=0.0)
-    balanced_layout = greedy(after, objective, BALANCING_MOVES_PER_VM * len(leaving_vms))
+    balanced_layout = improve_in_sweeps(after, objective, leaving_vms[::-1], deadline)  # the largest were placed last
 
     candidate = transfers[: -len(leaving_vms)]
     candidate += [(vm, int(balanced_layout.bin_of[vm]), int(balanced_layout.variant_of[vm])) for vm in leaving_vms]

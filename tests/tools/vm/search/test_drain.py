@@ -5,6 +5,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
+from allocenv.core.solving import clock
 from allocenv.problems.vm.cluster.builder import build_cluster
 from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster, Group, PlacementRule
 from allocenv.problems.vm.mutable_cluster import MutableCluster
@@ -193,3 +194,32 @@ def test_moving_only_the_drained_vms_is_reported_as_minimal():
 
     planned = planned._replace(result=replace(planned.result, bound=-np.inf))
     assert "1 of 1 machines to drain emptied with 2 moves. No plan needs fewer moves." in summary_line(planned)
+
+
+def test_the_first_attempt_gets_the_whole_time_and_is_the_only_one_if_no_other_vm_has_to_move():
+    calls = []
+
+    def recorded(name):
+        def solve(problem, cluster, options):
+            calls.append((name, options.seconds))
+            return PENDING_SOLVERS[name].solver(problem, cluster, options)
+
+        return PENDING_SOLVERS[name]._replace(solver=solve)
+
+    solvers = {name: recorded(name) for name in ("ejection", "room")}
+    plan = plan_snapshot(build_cluster("x", MACHINES, VMS), drain_pms=["b"], seconds=1000.0, solvers=solvers).document
+
+    assert list(plan.drained) == ["b"]
+    ((name, seconds),) = calls
+    assert name == "ejection"
+    assert seconds > 500
+
+
+def test_vms_that_fit_leave_however_short_the_time_is():
+    cluster = build_cluster("x", [pm(name, 8) for name in "abc"], [vm(f"vm{index}", "a", 1) for index in range(8)])
+
+    with clock.counted():
+        planned = plan_snapshot(cluster, drain_pms=["a"], seconds=0.0008)
+
+    assert sorted(move.to_pm for move in planned.document.moves) == list("bbbbcccc")
+    assert not planned.result.out_of_time
