@@ -32,6 +32,7 @@ MAX_WARM_START_SECONDS = 1.0
 FIRST_ATTEMPT_FRACTION = 0.2  # fraction of the time limit for the exact solver's attempt before the `start` solvers
 MAX_FIRST_ATTEMPT_SECONDS = 1.0
 START_FRACTION = 0.35  # the fraction of the time limit that one `start` solver may take
+TRIAL_FRACTION = 0.15  # the fraction of the time limit in which a special search may take the lead
 MIN_SEARCH_FRACTION = 0.05  # a search with less than this fraction of the time limit is not worth starting
 RANK_TOLERANCE = 1e-12  # a smaller improvement is rounding noise
 
@@ -217,9 +218,14 @@ class _Portfolio:
         self._run_in_threads([partial(self._solve, job) for job in jobs], self.workers)
 
     def _find_starts(self) -> None:
+        """Run the `start` solvers, and then give a trial to each special search that would otherwise stay out."""
         for name in self._solvers_with_role("start"):
             seconds = min(START_FRACTION * self.time_limit, self._seconds_left())
             self._solve(_SolverJob(name, 0, seconds, self.workers))
+
+        for name in self._solvers_with_role("anytime"):
+            if self.solvers[name].only_after and name not in self._searches():
+                self._solve(_SolverJob(name, 0, min(TRIAL_FRACTION * self.time_limit, self._seconds_left())))
 
     def _solve_with_proof(self, exact_solver: str) -> None:
         """Find a good plan, then run the exact solver until the time limit or a proof."""
@@ -228,7 +234,7 @@ class _Portfolio:
         if self._solvers_with_role("start"):
             attempt_seconds = min(FIRST_ATTEMPT_FRACTION * self.time_limit, MAX_FIRST_ATTEMPT_SECONDS)
             self._solve(_SolverJob(exact_solver, 0, min(attempt_seconds, self._seconds_left())))
-            self._find_starts()
+        self._find_starts()
 
         # If the quick solvers took longer than the warm start would, the instance is so large that the bound needs all
         # the time.

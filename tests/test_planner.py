@@ -345,9 +345,18 @@ def test_the_seed_determines_the_random_streams_of_all_solvers():
     assert random_draws(3) != random_draws(4)
 
 
-@pytest.mark.parametrize(("n_placed_by_rule", "expected_search"), [(1, "general"), (2, "special")])
-def test_a_special_search_replaces_the_others_only_after_its_rule(n_placed_by_rule, expected_search):
-    searches = {"general": FakeSolver(0), "special": FakeSolver(0)}
+@pytest.mark.parametrize(
+    ("n_placed_by_rule", "n_placed_by_special", "expected_runs"),
+    [
+        pytest.param(2, 0, {"general": 0, "special": 1}, id="its rule leads"),
+        pytest.param(1, 0, {"general": 1, "special": 1}, id="it loses its trial"),
+        pytest.param(1, 2, {"general": 0, "special": 2}, id="it wins its trial"),
+    ],
+)
+def test_a_special_search_replaces_the_others_after_its_rule_or_a_successful_trial(
+    n_placed_by_rule, n_placed_by_special, expected_runs
+):
+    searches = {"general": FakeSolver(0), "special": FakeSolver(n_placed_by_special)}
     solvers = {
         "first": SolverSpec(FakeSolver(1), "quick"),
         "rule": SolverSpec(FakeSolver(n_placed_by_rule), "quick"),
@@ -355,9 +364,10 @@ def test_a_special_search_replaces_the_others_only_after_its_rule(n_placed_by_ru
         "special": SolverSpec(searches["special"], "anytime", only_after="rule"),
     }
 
-    run_portfolio(Toy(), CAPACITIES, solvers, seconds=0.01)
+    with clock.counted():
+        run_portfolio(Toy(), CAPACITIES, solvers, seconds=0.01)
 
-    assert [name for name, search in searches.items() if search.starts] == [expected_search]
+    assert {name: len(search.starts) for name, search in searches.items()} == expected_runs
 
 
 @pytest.mark.parametrize(("n_placed_in_time", "is_out_of_time"), [(1, True), (3, False)])

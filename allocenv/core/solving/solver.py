@@ -152,7 +152,8 @@ class SolverSpec(NamedTuple):
         batch_solver: a faster form of `solver` for many instances at once, which evaluations then use.
         training_params: the problem's parameters when the weights were trained; None if unknown.
         only_after: for an `anytime` solver, the name of a solver that is best on the same kind of instance. In the
-            planner, it replaces the other searches while the best plan is from one of the two, and else stays out.
+            planner, it replaces the other searches while the best plan is from one of the two. If it is from neither,
+            this search gets a short trial, in which it may take the lead.
         pretrained: the name of the pretrained agent whose weights the solver uses; empty for any other solver.
     """
 
