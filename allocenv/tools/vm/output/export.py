@@ -27,6 +27,10 @@ from allocenv.utils.errors import UserError, one_line
 TAINT = "startup-taint.cluster-autoscaler.kubernetes.io/allocenv"
 MAX_COMMENT_LENGTH = 1500
 
+_UNTESTED = """\
+# CAUTION: this script migrates live machines. It has been tested only against stand-ins, not on {system} itself.
+# Read it first, and try it on machines that you can afford to disturb."""
+
 _KUBERNETES_NAME = re.compile(r"(\w[\w.-]*/)?\w[\w.-]*", re.ASCII)  # of a node, or NAMESPACE/POD
 
 # KubeVirt names the pod of a virtual machine after it: virt-launcher-<name>-<five characters>.
@@ -195,6 +199,7 @@ def _virtctl_lines(plan: Plan) -> Iterator[str]:
         arguments = [*options, "--", name] if name.startswith("-") else [name, *options]
         return shlex.join(["virtctl", "migrate", *arguments])
 
+    yield _UNTESTED.format(system="KubeVirt")
     yield "# NEEDS virtctl, a KubeVirt whose migrations know addedNodeSelector, and VMs that can migrate live."
     yield "# Start each wave when all migrations of the one before have finished."
     yield from _commands_by_wave(plan, command)
@@ -269,6 +274,7 @@ def _openstack_lines(plan: Plan) -> Iterator[str]:
         server = _SERVER_ID.fullmatch(move.vm)
         return shlex.join(["start", "migrate", server["uuid"] if server else move.vm, move.to_pm])
 
+    yield _UNTESTED.format(system="OpenStack")
     yield "# NEEDS bash and the openstack client as an administrator."
     if plan.format == "table":
         yield "# It also needs tables with the names of OpenStack: id is a server or its UUID, pm its host."
@@ -283,6 +289,7 @@ def _proxmox_lines(plan: Plan) -> Iterator[str]:
         guest = match["guest"] if match else f"qemu/{move.vm}"
         return shlex.join(["start", "migrate", guest, move.from_pm, move.to_pm])
 
+    yield _UNTESTED.format(system="Proxmox")
     yield "# NEEDS bash as root on a node of the cluster, and disks on shared storage (else LOCAL_DISKS=1 bash FILE)."
     yield _WAVE_FUNCTIONS
     yield _PROXMOX_FUNCTIONS

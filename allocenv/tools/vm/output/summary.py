@@ -153,6 +153,9 @@ def _guarantee(planned: SnapshotPlan) -> str:
     gap = plan.after - result.bound
     if plan.objective == "pending" or not 0 <= gap < np.inf:
         return NO_BOUND
+    if plan.objective == "balance" and result.bound > 0:
+        min_deviation = np.floor(1000 * result.bound**0.5) / 1000  # rounded down, so that it is still a bound
+        return f"No plan within the move limit brings it below {min_deviation:.1%}."
     if counted_gap := _counted_gap(planned):
         return counted_gap
     if gap < abs(plan.after):  # a looser bound is not informative

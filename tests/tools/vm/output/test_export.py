@@ -47,9 +47,9 @@ def test_the_manifests_are_yaml() -> None:
 
 def test_virtual_machines_migrate_to_a_named_node() -> None:
     lines = export_commands(PLAN, "virtctl").splitlines()
-    assert lines[4].startswith("virtctl migrate web-1 -n shop --addedNodeSelector kubernetes.io/hostname=n2  # ")
-    assert lines[6].startswith("virtctl migrate my-vm -n vms --addedNodeSelector kubernetes.io/hostname=n3  # ")
-    assert lines[7].startswith("# move 3: shop/web-2 stays on n2")
+    assert lines[6].startswith("virtctl migrate web-1 -n shop --addedNodeSelector kubernetes.io/hostname=n2  # ")
+    assert lines[8].startswith("virtctl migrate my-vm -n vms --addedNodeSelector kubernetes.io/hostname=n3  # ")
+    assert lines[9].startswith("# move 3: shop/web-2 stays on n2")
 
 
 def test_servers_migrate_wave_by_wave() -> None:
@@ -81,3 +81,11 @@ def test_every_export_begins_with_its_requirements(style: str) -> None:
 def test_an_unknown_style_is_refused() -> None:
     with pytest.raises(ValueError, match="kubectl, koordinator, virtctl, openstack"):
         export_commands(PLAN, "telnet")
+
+
+@pytest.mark.parametrize("style", ["openstack", "proxmox", "virtctl"])
+def test_a_script_that_migrates_live_machines_begins_by_saying_that_it_is_untested(style):
+    _, first_line, second_line, *_ = export_commands(PLAN, style).splitlines()
+
+    assert first_line.startswith("# CAUTION: this script migrates live machines.")
+    assert second_line.startswith("# ")

@@ -1,4 +1,4 @@
-"""The summary's claims about the savings of a plan, checked against an exhaustive search."""
+"""The summary's claims about a plan. Those about its savings are checked against an exhaustive search."""
 
 import json
 import re
@@ -9,7 +9,10 @@ import pytest
 
 from allocenv.core import IntArray
 from allocenv.core.solving.clock import counted
-from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.core.solving.solver import Solution
+from allocenv.planner import PlanResult
+from allocenv.problems.vm.cluster.builder import build_cluster
+from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.solvers.packing.savings import DEFAULT_MIN_RATIO, disruption_of
 from allocenv.tools.vm.output.summary import summary_line
@@ -82,3 +85,13 @@ def test_no_plan_improves_the_savings_by_more_than_the_summary_allows() -> None:
 
     assert n_proofs > 0
     assert n_suboptimal_plans > 0
+
+
+def test_the_bound_of_balance_is_a_standard_deviation():
+    pms = [PM(name, ({"cpu": 8000},)) for name in "abc"]
+    vms = [VM(f"vm{index}", "a", (0,), {"cpu": 1000}) for index in range(8)]
+    planned = plan_snapshot(build_cluster("x", pms, vms), "balance", max_moves=1, seconds=0.05)
+
+    bounded = planned._replace(result=PlanResult(Solution(np.zeros((0, 2)), 1.0), start=1.0, bound=0.1239**2))
+
+    assert "No plan within the move limit brings it below 12.3%." in summary_line(bounded)
