@@ -27,7 +27,9 @@ from allocenv.evaluation.inputs.setting import choose_setting
 from allocenv.heuristics import first_fit, random_legal
 from allocenv.problems.registry import REGISTRY, solvers_of, spec_of
 from allocenv.utils.hashing import fingerprint
+from allocenv.utils.notes import Weight, with_weight
 from allocenv.wrappers.two_step import is_two_step
+from tests.support.notes import words
 from tests.support.training import SHORT_TRAINING, SMALL_FILE, SMALL_PARAMS, assert_same_weights
 
 every_problem = pytest.mark.parametrize("name", REGISTRY)
@@ -398,7 +400,7 @@ def test_a_row_is_one_episode_and_its_searches_are_no_worse():
         assert objectives[f"mine_{search}"] == pytest.approx(objectives[f"two_stage_{search}"])
         assert objectives[f"two_stage_{search}"] <= objectives["two_stage"]
         assert {row.limit for row in results.rows if row.method.endswith(search)} == {0.05}
-        assert any(note.startswith(f"NAME_{search} ") for note in results.details["background"])
+        assert f"NAME_{search} " in words(with_weight(results.notes, Weight.DETAIL))
 
 
 @pytest.mark.slow

@@ -11,6 +11,7 @@ import allocenv
 from allocenv.core.instances.instance_sets import TEST
 from allocenv.evaluation.inputs.setting import choose_setting
 from allocenv.utils.hashing import fingerprint
+from allocenv.utils.notes import Weight, with_weight
 from tests.support import own_inputs
 from tests.support.own_inputs import BRIEF, write
 
@@ -61,7 +62,7 @@ def copy(original, name, is_compressed):
 
 
 def cautions(problem, source="data"):
-    return [note for note in choose_setting(problem, {}, source, None, {}).notes if "too narrow" in note]
+    return with_weight(choose_setting(problem, {}, source, None, {}).notes, Weight.CAUTION)
 
 
 @every_problem
@@ -170,7 +171,7 @@ def test_nearly_equal_test_instances_get_a_caution():
     own_inputs.write_day("data/again.json", seed=1, first_work=6)
 
     (caution,) = cautions("missions")
-    assert caution.startswith("Caution: 1 of these 4 instances, such as again.json, share many of their tasks")
+    assert caution.text.startswith("1 of these 4 instances, such as again.json, share many of their tasks")
 
 
 def test_snapshots_of_a_cluster_that_hardly_changes_get_a_caution():
@@ -178,4 +179,4 @@ def test_snapshots_of_a_cluster_that_hardly_changes_get_a_caution():
         own_inputs.write_cluster(f"data/{night}", [1 + night, *[2, 4, 6] * 5])
 
     (caution,) = cautions("vm")
-    assert "2 of these 3 instances" in caution
+    assert "2 of these 3 instances" in caution.text

@@ -21,6 +21,7 @@ from allocenv.problems.storage.own_data import BLOCK_REQUESTS
 from allocenv.tools.registry import planners_params
 from allocenv.utils.hashing import fingerprint
 from tests.support.machines import Machines
+from tests.support.notes import words
 from tests.support.own_inputs import (
     BRIEF,
     write,
@@ -370,7 +371,7 @@ def test_a_run_from_the_pretrained_migration_agent_inherits_its_public_traces():
 def test_a_column_that_may_hold_lengths_is_named():
     log = write("log.csv", ["prompt_id,correct,rollouts,n_tok", "p,1,8,800"])
 
-    assert "--columns tokens=n_tok" in read_history(log).notes[0]
+    assert "--columns tokens=n_tok" in words(read_history(log).notes)
     assert not read_history(log, "tokens=n_tok").notes
 
 

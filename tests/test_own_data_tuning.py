@@ -12,6 +12,7 @@ from allocenv.evaluation.tables.text import cautions
 from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.readers.write import write_trace
 from allocenv.tools.registry import planners_params
+from tests.support.notes import words
 from tests.support.own_inputs import BRIEF, write
 
 pytestmark = [pytest.mark.usefixtures("cli"), pytest.mark.slow]
@@ -74,8 +75,8 @@ def test_a_run_keeps_its_settings_and_other_agents_do_not_get_them(succeeds):
     assert objective(untuned, "mine") == objective(results, run.best.config.name)
     assert objective(untuned, "heat") == objective(results, "heat")
     assert objective(untuned, "pretrained") == objective(results, "pretrained")
-    assert "mine has its own heat_settings" in " ".join(cautions(untuned))
-    assert "has its own" not in " ".join(cautions(results))
+    assert "mine has its own heat_settings" in words(cautions(untuned))
+    assert "has its own" not in words(cautions(results))
 
     succeeds("export", "weights", run.best.folder, "--name", "mine", "--out", ".")
     for init in (str(run.best.folder), "mine.safetensors"):

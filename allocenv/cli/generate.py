@@ -72,7 +72,7 @@ def _write_instance_set(problem: str, set_name: str, limit: int | None, assignme
     write_set(out, owner, setting.set_name, setting.params, setting.instances)
 
     for note in setting.notes:
-        typer.echo(note)
+        typer.echo(str(note))
 
     folder = out if len(out.parts) > 1 else f"./{out}"  # a bare name could be that of a set
     typer.echo(f"Written: {out} ({len(setting.instances)} instances of {setting.set_name})")

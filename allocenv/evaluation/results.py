@@ -56,7 +56,7 @@ class Results(ResultData):
         rows = short_rows(self)
         texts = [[cell.full_text for cell in row] for row in rows]
         warnings = [f"Warning: {warning}" for warning in describe_warnings(self)]
-        notes = [" ".join(short_notes(self)), *cautions(self), *warnings]
+        notes = [" ".join(short_notes(self)), *map(str, cautions(self)), *warnings]
         return html_table(table_title(self), [cell.header for cell in rows[0]], texts, notes)
 
     def to_markdown(self) -> str:

@@ -66,8 +66,8 @@ def test_agents_of_both_modes_share_a_table_on_the_users_file(trace_file, tmp_pa
     assert results.labels == ["mine"]
     assert results.to_pandas().valid.all()
     assert not results.warnings
-    assert "(loop=open)" in results.note
-    assert "(accounting=background)" in results.note
+    assert "(loop=open)" in results.caption
+    assert "(accounting=background)" in results.caption
 
 
 def draw_weights(agent, seed):

@@ -10,6 +10,7 @@ import pytest
 import allocenv
 from allocenv import EpisodeProblem, View
 from allocenv.checker.leakage import READS_THE_FUTURE
+from allocenv.utils.notes import Note, Weight
 from tests.support.paths import DOCS
 
 N_VISITORS = 20
@@ -104,7 +105,7 @@ def test_without_a_state_only_the_start_is_checked_and_a_caution_says_so():
     (note,) = allocenv.check_problem(HiddenAtTheStart(), episodes=4)
     assert results.warnings == {"peeks_at_once": READS_THE_FUTURE}
     assert "after the start of an episode, nothing has checked" in note
-    assert f"Caution: {note}" in results.details["notes"]
+    assert Note(note, Weight.CAUTION) in results.notes
 
 
 def test_the_checks_play_no_instance_that_the_problem_has_not_made():

@@ -18,6 +18,7 @@ from allocenv.examples.job_shop import JobShop
 from allocenv.examples.lot_sizing import LotSizing
 from allocenv.examples.tardiness import Tardiness
 from allocenv.problems.registry import built_in_names, scale_methods, solvers_of, spec_of, split_form
+from tests.support.notes import words
 from tests.support.training import SHORT_TRAINING, SMALL_PARAMS
 
 
@@ -81,14 +82,14 @@ def test_emptying_machines_has_a_heuristic_to_compare_with():
     ],
 )
 def test_a_pretrained_agent_outside_its_training_gets_a_caution(problem, params, caution):
-    found = [note for note in cautions(evaluate(problem, "pretrained", **params)) if "trained" in note]
+    found = [str(note) for note in cautions(evaluate(problem, "pretrained", **params)) if "trained" in note.text]
 
     assert [caution in note for note in found] == ([True] if caution else [])
 
 
 @pytest.mark.parametrize(("step_limit", "is_cut"), [(10, True), (3000, False)])
 def test_episodes_that_the_step_limit_cuts_short_get_a_caution(step_limit, is_cut):
-    assert any("step_limit" in note for note in cautions(evaluate("task", "greedy", step_limit=step_limit))) == is_cut
+    assert ("step_limit" in words(cautions(evaluate("task", "greedy", step_limit=step_limit)))) == is_cut
 
 
 @dataclass(frozen=True)
@@ -114,8 +115,8 @@ def counting_run(request, tmp_path_factory):
 def test_a_feature_far_outside_its_training_range_is_named_under_the_table(counting_run, n_periods, is_named):
     results = allocenv.evaluate(counting_run, against="naive", limit=2, n_periods=n_periods, progress=False)
 
-    assert ("`periods left` reaches 30, but training saw 1 to 6." in " ".join(cautions(results))) == is_named
-    assert is_named or "periods left" not in " ".join(cautions(results))
+    assert ("`periods left` reaches 30, but training saw 1 to 6." in words(cautions(results))) == is_named
+    assert is_named or "periods left" not in words(cautions(results))
 
 
 @pytest.mark.slow
@@ -186,7 +187,7 @@ def test_without_a_limit_large_instances_are_drawn_only_as_far_as_they_fit(monke
     chosen = setting.choose_setting("missions", {}, "test", None, {})
 
     assert (len(chosen.instances), chosen.n_for_verdict) == (setting.MIN_LARGE_INSTANCES, 0)
-    assert "--limit draws more" in chosen.notes[-1]
+    assert "--limit draws more" in chosen.notes[-1].text
     assert len(setting.choose_setting("missions", {}, "test", 7, {}).instances) == 7
 
 

@@ -11,6 +11,7 @@ from allocenv.core.reporting.rows import Column, Row
 from allocenv.evaluation.files.result_files import FILE, read_results, write_results
 from allocenv.evaluation.results import Results
 from allocenv.utils.errors import InputError
+from allocenv.utils.notes import Note, Weight
 
 RULE_ROW = Row(
     method="greedy",
@@ -36,7 +37,8 @@ RESULTS = Results(
     fingerprints={"i": "ab12"},
     provenance={"command": "allocenv evaluate vm"},
     columns=(Column("VMs placed", "placed", digits=0),),
-    note="More is better.",
+    caption="More is better.",
+    notes=(Note("the sample is small.", Weight.CAUTION),),
 )
 
 

@@ -208,6 +208,6 @@ def _read_trace(name: str, options: "TraceOptions") -> "ReadResult":
     from allocenv.problems.storage.instances.sources import reading_notes
 
     result = options.read(name)
-    for line in reading_notes(result):
-        typer.echo(line)
+    for note in reading_notes(result):
+        typer.echo(str(note))
     return result

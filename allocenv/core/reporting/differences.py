@@ -10,6 +10,7 @@ from allocenv.core.reporting.decimals import decimals_for, format_number
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.reporting.statistics import Interval
 from allocenv.core.types import Array
+from allocenv.utils.notes import Note, Weight
 
 # A loss on one instance is far behind if it doubles a cost or halves a gain, and is this many times the median loss.
 FAR_BEHIND = 2.0
@@ -37,10 +38,11 @@ class WorstInstance(NamedTuple):
             return None
         return cls(labels[worst], float(costs[worst]), float(baseline_costs[worst]))
 
-    def describe(self, method: str, baseline: str, objective: ObjectiveLabel) -> str:
+    def describe(self, method: str, baseline: str, objective: ObjectiveLabel) -> Note:
         """Return the caution about this instance."""
         own, other = (format_objective(cost, objective) for cost in (self.cost, self.baseline_cost))
-        return f"Caution: on its worst instance, {self.label}, {method} reaches {own}, against {other} for {baseline}."
+        text = f"on its worst instance, {self.label}, {method} reaches {own}, against {other} for {baseline}."
+        return Note(text, Weight.CAUTION)
 
 
 def in_percent(difference: Interval, baseline_cost: float, objective: ObjectiveLabel) -> Interval | None:

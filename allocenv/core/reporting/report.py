@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from allocenv.core.reporting.rows import Column, Row
 from allocenv.core.types import Instance, State
+from allocenv.utils.notes import Note
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -39,7 +40,7 @@ class OwnTable(NamedTuple):
     rows: Sequence[Row]  # with any derived metrics that the columns need
     columns: tuple[Column, ...]
     caption: str
-    notes: Sequence[str]  # those that start with `Caution:` are always shown, and the others with the details
+    notes: Sequence[Note]
 
 
 class Picture(NamedTuple):
@@ -55,8 +56,8 @@ class Report(NamedTuple):
     Args:
         baselines: (problem) -> the methods to show by default. Without it, all are shown.
         published: (instance) -> the objectives that other authors report for it, by method, with their natural sign.
-        notes: (problem, instances) -> the setting and what was assumed, which is printed below the table. Beside the
-            table of several problems, only those notes that start with `Caution:` are shown.
+        notes: (problem, instances) -> a `Note` on the setting, on each thing that was skipped or assumed, and on each
+            doubt about the instances. An objection stops the advice on which method to use.
         excerpt: (instance) -> a short instance of the same kind, on which methods are compiled and checked for leakage.
         source: (instance) -> the name of the recording from which it was cut, if any. Intervals count each source once.
         curves: (state, row) -> series of numbers that describe a finished episode, for `draw`.
@@ -66,15 +67,13 @@ class Report(NamedTuple):
         outside_training: (problem, an agent's parameters in training) -> a difference between the two that may
             impair the agent, in words that follow "was trained"; empty if there is none.
         best_known: the best known objective by the name of an instance, with its natural sign. Tables then show gaps.
-        data_fault: (problem) -> why the user's data in its source cannot decide which method to use, as a clause such
-            as `the log seems to be filtered`; empty if it can.
         advice_caveat: words that precede "use METHOD" in the advice, if the objective is only a proxy.
         more_data_hint: a sentence on which files count as independent, for when there are too few to decide.
     """
 
     baselines: Callable[[Any], Baselines] | None = None
     published: Callable[[Instance], Mapping[str, float]] = lambda instance: {}
-    notes: Callable[[Any, Sequence[Instance]], Sequence[str]] = lambda problem, instances: ()
+    notes: Callable[[Any, Sequence[Instance]], Sequence[Note]] = lambda problem, instances: ()
     excerpt: Callable[[Instance], Instance] = lambda instance: instance
     source: Callable[[Instance], str] = lambda instance: ""
     curves: Callable[[State, int], Mapping[str, Sequence[float]]] = lambda state, row: {}
@@ -83,6 +82,5 @@ class Report(NamedTuple):
     best_known: Mapping[str, float] = {}
     metric_labels: Mapping[str, str] = {}
     outside_training: Callable[[Any, Mapping[str, Any]], str] = lambda problem, training_params: ""
-    data_fault: Callable[[Any], str] = lambda problem: ""
     advice_caveat: str = ""
     more_data_hint: str = ""

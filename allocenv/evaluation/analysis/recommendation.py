@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, difference_between, summarize
+from allocenv.utils.notes import Weight, with_weight
 
 MIN_GAIN = 0.01  # a smaller relative gain is not worth a more laborious method
 
@@ -93,4 +94,4 @@ def _why_unfair(results: ResultData) -> str:
             return f"the test is not fair to {method} ({results.warnings[method].lower()})"
         if not results.is_fair_to(method):
             return f"the checkpoint of {method} was chosen on some of these instances"
-    return results.data_fault
+    return "this data may mislead, as the last caution explains" if with_weight(results.notes, Weight.OBJECTION) else ""

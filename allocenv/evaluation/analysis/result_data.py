@@ -14,10 +14,10 @@ from allocenv.core.instances.origin import GENERATED, SUPPLIED
 from allocenv.core.reporting.rows import Column, Row, methods_of
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.kinds import ANYTIME
+from allocenv.utils.notes import Note
 
 SHOWS_EXCESS = "shows_excess"  # the entry of `details` by which a user's `lower_bound` gets a column
 METRIC_LABELS = "metric_labels"  # in `details`: see `Report.metric_labels`
-BACKGROUND = "background"  # the entry of `details` with the notes that only files and `--details` show
 
 
 @dataclass(frozen=True, repr=False)
@@ -43,11 +43,11 @@ class ResultData:
     pictures: Mapping[str, str] = field(default_factory=dict)  # name of a PNG file beside the results -> caption
     details: Mapping[str, Any] = field(default_factory=dict)  # data specific to this kind of comparison
     columns: tuple[Column, ...] = ()  # the problem's own, which follow the general ones
-    note: str = ""  # an explanation of these columns
+    caption: str = ""  # an explanation of these columns
+    notes: tuple[Note, ...] = ()  # on the setting, on what was assumed, and on any doubts
     name_ending: str = ""  # the parameters that tell this setting of the problem from others, such as `-n_pms=20`
     origin: str = ""  # where the instances come from, such as `synthetic data`
     exposures: Mapping[str, Exposure] = field(default_factory=dict)  # method with weights -> its highest exposure
-    data_fault: str = ""  # why these instances cannot decide which method to use, as a clause
     advice_caveat: str = ""  # see `Report`
     more_data_hint: str = ""  # likewise
     searches: Mapping[str, str] = field(default_factory=dict)  # method -> the agent with which it searches

@@ -26,7 +26,7 @@ from allocenv.utils.files.checksums import CHECKSUM, verify_checksum, with_check
 from allocenv.utils.files.io import read_json_object, write_together
 from allocenv.utils.validation import convert
 
-FORMAT = "allocenv-results-5"
+FORMAT = "allocenv-results-6"
 FILE = "results.json"
 PLANS = "plans.npz"
 PICTURE = "picture.png"  # an agent in mid-episode

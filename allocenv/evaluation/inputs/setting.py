@@ -50,6 +50,7 @@ from allocenv.problems.unused_params import validate_params_used
 from allocenv.problems.variants import added_params, as_variant, changed_defaults, control_class
 from allocenv.utils.code.imports import import_path, is_import_path
 from allocenv.utils.errors import UserError, one_line
+from allocenv.utils.notes import Note, Weight
 from allocenv.wrappers.conversion import as_problem
 
 GIVEN_SET = "given"  # the set name for instances passed as objects
@@ -79,13 +80,11 @@ class Setting(NamedTuple):
     params: Mapping[str, Any]  # set by the user, or by the instance set
     set_name: str  # includes the version suffix
     instances: list[tuple[str, Instance]]  # (label, instance) pairs
-    notes: list[str]  # printed below the table
-    training_notes: list[str]  # how the agents' training differed; only files have them
+    notes: list[Note]
     has_more: bool = False  # whether a higher limit would give more instances
     origin: str = ""  # where the instances come from, such as `synthetic data`
     n_for_verdict: int = 0  # to how many instances a generated test set is extended if no search has to play them
     with_rivals: bool = False  # whether the problem's best heuristic was tuned for another setting; see `scale_methods`
-    data_fault: str = ""  # see `Report.data_fault`
 
     @property
     def is_generated(self) -> bool:
@@ -168,14 +167,18 @@ def choose_setting(
         validate_params_used(problem, params, set_name)
 
     problem_name = form_name(problem_name, all_params)
-    notes = [*_parameter_notes(problem_name, all_params), *spec_of(problem).report.notes(problem, instance_list)]
+    notes = _parameter_notes(problem_name, all_params)
+    notes += validated_notes(spec_of(problem).report.notes(problem, instance_list), "Report.notes")
     is_users_data = set_name in SAMPLED_SETS and _reads_users_files(problem)
     if is_users_data:
         notes += _similarity_cautions(problem, labelled_instances)
     if limit is not None and len(instance_list) < limit:
-        notes.append(f"The limit is {limit} instances, but this set has only {len(instance_list)}.")
+        notes.append(
+            Note(f"The limit is {limit} instances, but this set has only {len(instance_list)}.", Weight.SETTING)
+        )
     if n_that_fit is not None:
-        notes.append(f"These instances are large, so only {n_that_fit} are drawn to save memory. --limit draws more.")
+        text = f"These instances are large, so only {n_that_fit} are drawn to save memory. --limit draws more."
+        notes.append(Note(text, Weight.SETTING))
 
     origin = origin_of(problem, set_name)
     has_usual_params = has_default_params(problem) or (bool(set_params) and all_params == set_params)
@@ -192,13 +195,11 @@ def choose_setting(
         params=all_params,
         set_name=set_name,
         instances=labelled_instances,
-        notes=notes,
-        training_notes=_training_notes(problem, agent_groups),
+        notes=[*notes, *_training_notes(problem, agent_groups)],
         has_more=has_more,
         origin=origin,
         n_for_verdict=_size_for_verdict(resized_problem, instance_list[0]) if may_extend else 0,
         with_rivals=with_rivals,
-        data_fault=spec_of(problem).report.data_fault(problem) if is_users_data else "",
     )
 
 
@@ -215,6 +216,15 @@ def problem_for(agent: Agent, problem: Problem) -> Problem:
         return with_interface(problem, interface).without_shaping()
     except UserError as error:
         raise UserError(f"{agent.name} acts with {_format_params(interface)}. {error}") from None
+
+
+def validated_notes(notes: Sequence[object], hook: str) -> list[Note]:
+    """Return what a problem's report has given as its notes. Raises UserError if one is a bare text, or the like."""
+    for note in notes:
+        if not isinstance(note, Note):
+            expected = "notes such as allocenv.Note(TEXT, allocenv.Weight.SETTING)"
+            raise UserError(f"{hook}: expected {expected}, got {one_line(repr(note), 60)}.")
+    return [note for note in notes if isinstance(note, Note)]
 
 
 def _n_that_fit(problem: Problem, members: Iterator[tuple[str, Instance]]) -> int | None:
@@ -326,14 +336,14 @@ def _non_default_params(problem: Any) -> dict[str, Any]:
     return params
 
 
-def _parameter_notes(problem_name: str, params: Mapping[str, Any]) -> list[str]:
+def _parameter_notes(problem_name: str, params: Mapping[str, Any]) -> list[Note]:
     """Return a note with the parameters in use, apart from those that the table's title has."""
     _, form_params = split_form(problem_name)
     other_params = {name: value for name, value in params.items() if name not in (*form_params, "source")}
-    return [f"Parameters: {_format_params(other_params)}."] if other_params else []
+    return [Note(f"Parameters: {_format_params(other_params)}.", Weight.SETTING)] if other_params else []
 
 
-def _similarity_cautions(problem: Problem, instances: Sequence[tuple[str, Instance]]) -> list[str]:
+def _similarity_cautions(problem: Problem, instances: Sequence[tuple[str, Instance]]) -> list[Note]:
     """Return a caution if some instances are nearly equal, since the intervals take them as independent."""
     own_data = spec_of(problem).own_data
 
@@ -347,15 +357,16 @@ def _similarity_cautions(problem: Problem, instances: Sequence[tuple[str, Instan
 
     if not copies:
         return []
-    return [
-        f"Caution: {len(copies)} of these {len(instances)} instances, such as {copies[0]}, share many of their "
+    text = (
+        f"{len(copies)} of these {len(instances)} instances, such as {copies[0]}, share many of their "
         f"{own_data.parts_name} with an earlier one. The intervals take them as independent, and so are too narrow."
-    ]
+    )
+    return [Note(text, Weight.CAUTION)]
 
 
-def _training_notes(problem: Problem, agent_groups: Mapping[str, Sequence[Agent]]) -> list[str]:
+def _training_notes(problem: Problem, agent_groups: Mapping[str, Sequence[Agent]]) -> list[Note]:
     """Return a note on each agent that was trained on another class, or with other parameters."""
-    notes = []
+    texts = []
     for name, group in agent_groups.items():
         agent = group[0]
         training_params = agent.training_record.params if agent.training_record else {}
@@ -366,14 +377,14 @@ def _training_notes(problem: Problem, agent_groups: Mapping[str, Sequence[Agent]
 
         own_problem = problem_for(agent, problem)
         if type(own_problem) is not type(problem):
-            notes.append(f"{name} was trained on {type(own_problem).__name__}, and observes as it did there.")
+            texts.append(f"{name} was trained on {type(own_problem).__name__}, and observes as it did there.")
 
         changed_params = {
             key: value for key, value in training_params.items() if getattr(own_problem, key, None) != value
         }
         if changed_params:
-            notes.append(f"The training episodes of {name} had {_format_params(changed_params)}.")
-    return notes
+            texts.append(f"The training episodes of {name} had {_format_params(changed_params)}.")
+    return [Note(text, Weight.DETAIL) for text in texts]
 
 
 def _format_params(params: Mapping[str, Any]) -> str:

@@ -1,6 +1,6 @@
 """Whether the instances of an evaluation are new to each row that has trained weights."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from allocenv.agents.data.exposure import Exposure
 from allocenv.agents.data.stored import exported_data
@@ -9,8 +9,8 @@ from allocenv.core.instances.instance_sets import VALIDATION, full_name
 from allocenv.core.instances.origin import SYNTHETIC
 from allocenv.evaluation.inputs.setting import Setting
 from allocenv.evaluation.running.job import EvaluationJob
-from allocenv.evaluation.tables.text import CAUTION
 from allocenv.problems.registry import spec_of
+from allocenv.utils.notes import Note, Weight
 
 
 def find_exposures(job: EvaluationJob) -> dict[str, list[Exposure]]:
@@ -33,25 +33,28 @@ def find_exposures(job: EvaluationJob) -> dict[str, list[Exposure]]:
     return exposures
 
 
-def exposure_cautions(setting: Setting, exposures: Mapping[str, Sequence[Exposure]]) -> Iterator[str]:
-    """Yield a caution for each exposed row. One that was trained on the instances gets a warning instead."""
-    parts_name = spec_of(setting.problem).own_data.parts_name
+def exposure_cautions(setting: Setting, exposures: Mapping[str, Sequence[Exposure]]) -> list[Note]:
+    """Return a caution for each exposed row. One that was trained on the instances gets a warning instead."""
+    texts = (_describe_exposure(setting, row, by_instance) for row, by_instance in exposures.items())
+    return [Note(text, Weight.CAUTION) for text in texts if text]
 
-    for row, by_instance in exposures.items():
-        exposure = max(by_instance)
-        subject = f"{by_instance.count(exposure)} of these instances overlap"
 
-        if exposure is Exposure.VALIDATED and _is_validation_set(setting):
-            yield f"{CAUTION} the checkpoint of {row} was selected on these instances, so it gets no verdict."
-        elif exposure is Exposure.VALIDATED:
-            advice = "Name your test data with --instances"
-            yield f"{CAUTION} {subject} with the validation data of {row}, so it gets no verdict. {advice}."
-        elif exposure is Exposure.NEAR_COPY:
-            consequence = "The result may not hold for data that differs more"
-            yield f"{CAUTION} {subject} with a training file of {row} in many {parts_name}. {consequence}."
-        elif exposure is Exposure.UNKNOWN:
-            consequence = "so nothing shows that these instances are new to it"
-            yield f"{CAUTION} not all training data of {row} is known, {consequence}."
+def _describe_exposure(setting: Setting, row: str, by_instance: Sequence[Exposure]) -> str:
+    exposure = max(by_instance)
+    subject = f"{by_instance.count(exposure)} of these instances overlap"
+
+    if exposure is Exposure.VALIDATED and _is_validation_set(setting):
+        return f"the checkpoint of {row} was selected on these instances, so it gets no verdict."
+    if exposure is Exposure.VALIDATED:
+        advice = "Name your test data with --instances"
+        return f"{subject} with the validation data of {row}, so it gets no verdict. {advice}."
+    if exposure is Exposure.NEAR_COPY:
+        parts_name = spec_of(setting.problem).own_data.parts_name
+        consequence = "The result may not hold for data that differs more"
+        return f"{subject} with a training file of {row} in many {parts_name}. {consequence}."
+    if exposure is Exposure.UNKNOWN:
+        return f"not all training data of {row} is known, so nothing shows that these instances are new to it."
+    return ""
 
 
 def _pretrained_exposures(name: str, setting: Setting) -> list[Exposure]:

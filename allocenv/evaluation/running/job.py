@@ -21,6 +21,7 @@ from allocenv.problems.registry import registrations, reuse_key, scale_methods, 
 from allocenv.problems.variants import control_of
 from allocenv.utils.errors import ArgumentError, one_line
 from allocenv.utils.hashing import fingerprint
+from allocenv.utils.notes import Note, Weight
 from allocenv.utils.processes.pickling import Parcel
 from allocenv.utils.processes.pool import TaskName, TaskResult
 
@@ -123,8 +124,8 @@ class EvaluationJob:
                 checkpoints |= {row: infos for row in self.search_rows(name) if row in method_names}
         return checkpoints
 
-    def objective_notes(self, method_names: Collection[str]) -> list[str]:
-        """Return a note about any of these methods that were trained for another kind of objective."""
+    def objective_notes(self, method_names: Collection[str]) -> list[Note]:
+        """Return a caution about any of these methods that were trained for another kind of objective."""
         problem = self.setting.problem
         trained_for = {name: method.trained_for for name, method in self.methods.items()}
         for name, (agent, *_) in self.agents.items():
@@ -136,11 +137,14 @@ class EvaluationJob:
                 names_by_objective.setdefault(objective, []).append(name)
 
         return [
-            f"Caution: {_were_trained(names)} for another objective ({objective}), so expect poor results here."
+            Note(
+                f"{_were_trained(names)} for another objective ({objective}), so expect poor results here.",
+                Weight.CAUTION,
+            )
             for objective, names in names_by_objective.items()
         ]
 
-    def outside_training_notes(self) -> list[str]:
+    def outside_training_notes(self) -> list[Note]:
         """Return a caution about the agents, pretrained or not, that were trained in a setting unlike this one."""
         training_params = {name: method.training_params for name, method in self.methods.items()}
         for name, (agent, *_) in self.agents.items():
@@ -153,7 +157,10 @@ class EvaluationJob:
                 names_by_difference.setdefault(difference, []).append(name)
 
         return [
-            f"Caution: {_were_trained(names)} {difference}. An agent trained with these parameters may do better."
+            Note(
+                f"{_were_trained(names)} {difference}. An agent trained with these parameters may do better.",
+                Weight.CAUTION,
+            )
             for difference, names in names_by_difference.items()
         ]
 

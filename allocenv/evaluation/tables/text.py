@@ -19,7 +19,7 @@ from allocenv.core.solving.replay import NO_PLAN
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.advice import describe_recommendation
 from allocenv.evaluation.analysis.recommendation import AGENTS
-from allocenv.evaluation.analysis.result_data import BACKGROUND, ResultData
+from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import (
     ABSOLUTE,
     MethodSummary,
@@ -49,8 +49,8 @@ from allocenv.evaluation.tables.columns import (
 from allocenv.utils.code.provenance import machine
 from allocenv.utils.display.console import WIDTH, print_lines, report_console, summary_table
 from allocenv.utils.display.escaping import markdown_code, markdown_text
+from allocenv.utils.notes import Note, Weight, with_weight
 
-CAUTION = "Caution:"  # a note that starts with this is also shown beside the table of several problems
 INTERVAL_SENTENCE = "± is the 95% confidence interval."
 NOT_SIGNIFICANT_SENTENCE = f"{NOT_SIGNIFICANT} Not significant."
 PARTIAL_GAP = "A gap with (k/n) covers only the k valid plans of n."
@@ -105,13 +105,14 @@ def short_notes(results: ResultData, reference: str | None = None) -> list[str]:
     if "undecided" in verdicts:
         sentences.append(NOT_SIGNIFICANT_SENTENCE)
     if results.shows_excess:
-        sentences += _bound_notes(results)
-    return sentences + [note for note in results.details.get("notes", ()) if not note.startswith(CAUTION)]
+        sentences += map(str, _bound_notes(results))
+    return [*sentences, *map(str, with_weight(results.notes, Weight.SETTING))]
 
 
 def _all_notes(results: ResultData, reference: str | None) -> list[str]:
-    notes = [*legend(results, reference), results.note, *footnotes(results)]
-    return [note for note in notes if note and not note.startswith(CAUTION)]
+    """Return all sentences that belong under the detailed table, apart from the cautions."""
+    notes = with_weight(footnotes(results), Weight.DETAIL, Weight.SETTING)
+    return list(filter(None, [*legend(results, reference), results.caption, *map(str, notes)]))
 
 
 def wrap_sentences(sentences: Sequence[str], width: int) -> list[str]:
@@ -159,8 +160,8 @@ def markdown_table(results: ResultData, reference: str | None = None) -> str:
         f"{results.instances}; {count_instances(results)}; {results.objective_label}{origin_ending(results)};",
         f"{machine_name}.",
         *legend(results, reference),
-        results.note,
-        *footnotes(results),
+        results.caption,
+        *map(str, footnotes(results)),
         *(f"Warning: {warning}" for warning in _checkpoint_warnings(results)),
     ]
     footer = " ".join(filter(None, sentences))
@@ -231,12 +232,16 @@ def interval_units(results: ResultData) -> list[str]:
     return units
 
 
-def footnotes(results: ResultData) -> list[str]:
-    """Return all sentences that belong under a table in a file, besides its `legend`."""
-    sentences = ["Gap: the mean of the instances' gaps to their best known values."] if results.best_known else []
-    sentences += [note for note in _result_notes(results) if note not in results.note]
-    sentences += results.details.get(BACKGROUND, ())
+def footnotes(results: ResultData) -> list[Note]:
+    """Return all notes that belong under a table in a file, besides its `legend`."""
+    gap = Note("Gap: the mean of the instances' gaps to their best known values.", Weight.DETAIL)
+    measurement = [Note(sentence, Weight.DETAIL) for sentence in _describe_measurement(results)]
+    return [*([gap] if results.best_known else []), *_result_notes(results), *measurement]
 
+
+def _describe_measurement(results: ResultData) -> list[str]:
+    """Return the sentences on the searches' limits, the agents' checkpoints and the times."""
+    sentences = []
     searches = list(filter(results.is_search, results.methods))
     limits = {row.limit for row in results.final().rows if row.method in searches and math.isfinite(row.limit)}
     if limits:
@@ -252,30 +257,31 @@ def footnotes(results: ResultData) -> list[str]:
     return sentences
 
 
-def cautions(results: ResultData, details: bool = False) -> list[str]:
-    """Return the notes that put a result in doubt. On our own test sets, a baseline's worst instance is a detail."""
+def cautions(results: ResultData, details: bool = False) -> list[Note]:
+    """Return the notes that put a result in doubt, the objections last.
+
+    On our own test sets, a baseline's worst instance is left to the details.
+    """
     agents = [summary.method for summary in featured_methods(results) if summary.kind in AGENTS]
-    methods = None if details or results.is_own_data else agents
-    return [note for note in _result_notes(results, methods) if note.startswith(CAUTION)]
+    notes = _result_notes(results, methods=None if details or results.is_own_data else agents)
+    return [*with_weight(notes, Weight.CAUTION), *with_weight(notes, Weight.OBJECTION)]
 
 
-def _result_notes(results: ResultData, methods: Collection[str] | None = None) -> list[str]:
-    """Return the notes without which the table could be misread."""
-    sentences = _gap_cautions(results) if results.best_known else []
-    sentences += _bound_notes(results)
-    sentences += results.details.get("notes", ())
-    sentences += worst_instance_notes(results, methods)
+def _result_notes(results: ResultData, methods: Collection[str] | None = None) -> list[Note]:
+    """Return the stored notes, and those that follow from the rows."""
+    notes = [Note(text, Weight.CAUTION) for text in _gap_cautions(results)] if results.best_known else []
+    notes += _bound_notes(results)
+    notes += [note for note in results.notes if note.weight > Weight.DETAIL]
+    notes += worst_instance_notes(results, methods)
 
     for summary in summarize(results):
         if summary.n_out_of_time:
-            sentences.append(
-                f"{summary.method} ran out of time in {summary.n_out_of_time} of {summary.n_plans} runs, where its "
-                "best plan so far was used."
-            )
-    return sentences
+            finding = f"{summary.method} ran out of time in {summary.n_out_of_time} of {summary.n_plans} runs"
+            notes.append(Note(f"{finding}, where its best plan so far was used.", Weight.DETAIL))
+    return notes + with_weight(results.notes, Weight.DETAIL)
 
 
-def worst_instance_notes(results: ResultData, methods: Collection[str] | None = None) -> list[str]:
+def worst_instance_notes(results: ResultData, methods: Collection[str] | None = None) -> list[Note]:
     """Return a caution for each method that is far behind on an instance, apart from baselines that lose anyway."""
     results = results.final()
     reference = choose_reference(results)
@@ -293,37 +299,39 @@ def worst_instance_notes(results: ResultData, methods: Collection[str] | None = 
     return notes
 
 
-def _bound_notes(results: ResultData) -> list[str]:
+def _bound_notes(results: ResultData) -> list[Note]:
     if results.mean_bound is None:
         return []
 
     bound = format_number(results.objective_label.natural(results.mean_bound), objective_decimals(results))
     side = "above" if results.higher_is_better else "below"
     sentence = f"Bound: no method can have a mean objective {side} {bound}."
-    return [f"{sentence} Excess is the distance to that bound." if results.shows_excess else sentence]
+    if results.shows_excess:
+        return [Note(f"{sentence} Excess is the distance to that bound.", Weight.SETTING)]
+    return [Note(sentence, Weight.DETAIL)]
 
 
 def _gap_cautions(results: ResultData) -> list[str]:
     sentences = []
     if not all(row.legal for row in results.rows):
-        sentences.append(f"{CAUTION} {PARTIAL_GAP}")
+        sentences.append(PARTIAL_GAP)
 
     for row, gap in zip(results.rows, row_gaps(results, results.rows), strict=True):
         has_other_sign = row.objective * results.best_known.get(row.instance, 0.0) < 0
         if row.legal and (gap < -BEST_KNOWN_ROUNDING or has_other_sign):
             verb = "has another sign than" if has_other_sign else "beats"
             advice = "Check that value, and the problem's `cost`, `legal` and `missing`"
-            sentences.append(f"{CAUTION} {row.method} {verb} the best known value of {row.instance}. {advice}.")
+            sentences.append(f"{row.method} {verb} the best known value of {row.instance}. {advice}.")
             break
 
     if gap_unit(results) == ABSOLUTE:
-        sentences.append(f"{CAUTION} all best known values are zero, so the gaps are differences, and not percentages.")
+        sentences.append("all best known values are zero, so the gaps are differences, and not percentages.")
     elif n_zero := count_zero_best(results):
         subject = f"{n_zero} of the {len(results.labels)} instances"
-        sentences.append(f"{CAUTION} the gaps leave out {subject}, whose best known value is zero.")
+        sentences.append(f"the gaps leave out {subject}, whose best known value is zero.")
     if unknown := [label for label in results.labels if label not in results.best_known]:
         subject = f"{len(unknown)} of the instances, such as {unknown[0]}"
-        sentences.append(f"{CAUTION} no best value is given for {subject}. The best of this table stands in.")
+        sentences.append(f"no best value is given for {subject}. The best of this table stands in.")
     return sentences
 
 

@@ -13,11 +13,11 @@ from allocenv.core.solving.rollout import rollout
 from allocenv.problems.budget.instances.pool import Instance
 from allocenv.problems.budget.instances.recorded import SimulatedLog
 from allocenv.problems.budget.problem import Budget
-from allocenv.problems.budget.readers.filters import FILTER_WARNING, FILTERED
 from allocenv.problems.budget.reward import GRPO_GROUP
 from allocenv.problems.budget.solvers.planned import PlannedPolicy, equal_groups
 from allocenv.problems.budget.solvers.registry import EQUAL_GROUP_SIZES, RULE_NAME, UNEQUAL_GROUP_RULES
 from allocenv.utils.errors import one_line
+from allocenv.utils.notes import Note, Weight
 
 BASELINES = Baselines(naive="equal_8", rule=RULE_NAME, search="oracle_rates", pretrained="two_stage")
 
@@ -36,9 +36,10 @@ CAPTION = (
 )
 
 NON_SELECTING_METHODS = {*EQUAL_GROUP_SIZES, *UNEQUAL_GROUP_RULES, "random"}
-SELECTION_CAUTION = (
-    "Caution: a simulated log overrates the methods that select prompts. In real training of a small language model, "
-    "equal groups of 3 were at least as good, so try those first."
+SELECTION_CAUTION = Note(
+    "a simulated log overrates the methods that select prompts. In real training of a small language model, "
+    "equal groups of 3 were at least as good, so try those first.",
+    Weight.CAUTION,
 )
 
 
@@ -56,38 +57,31 @@ def table(problem: Budget, instances: Mapping[str, Instance], rows: Sequence[Row
     return OwnTable(rows, COLUMNS, CAPTION, notes=[SELECTION_CAUTION] if is_overrated else [])
 
 
-def notes(problem: Budget, instances: Sequence[Instance]) -> list[str]:
-    """Return how each log compares with its simulation, and cautions about a filter and about reused prompts."""
-    log_notes = [_log_note(path, log) for path, log in problem.source_logs.items()]
-    filter_cautions = [f"Caution: {warning}"] if (warning := filter_warning(problem)) else []
-    return [*log_notes, *filter_cautions, *_reuse_cautions(instances)]
+def notes(problem: Budget, instances: Sequence[Instance]) -> list[Note]:
+    """Return how each log was read and compares with its simulation, and a caution about reused prompts."""
+    comparisons = [_log_note(path, log) for path, log in problem.source_logs.items()]
+    reading_notes = dict.fromkeys(note for log in problem.source_logs.values() for note in log.notes)
+    return [*comparisons, *reading_notes, *_reuse_cautions(instances)]
 
 
-def data_fault(problem: Budget) -> str:
-    """Return why the problem's logs are no fair sample of its prompts; empty if they seem to be."""
-    return FILTERED if any(log.seems_filtered for log in problem.source_logs.values()) else ""
-
-
-def filter_warning(problem: Budget) -> str:
-    """Return the `data_fault` with its consequence and its remedy."""
-    return FILTER_WARNING if data_fault(problem) else ""
-
-
-def _log_note(path: str, log: SimulatedLog) -> str:
+def _log_note(path: str, log: SimulatedLog) -> Note:
     passes = f"{log.passes:.3g} {'pass' if log.passes == 1 else 'passes'}"
     shares = f"{log.logged_mixed:.0%} of its groups, and in {log.simulated_mixed:.0%} in the simulation"
-    return (
+    text = (
         f"{one_line(Path(path).name)} has the rollouts of {passes} with groups of 8. "
         f"Correct and incorrect answers are mixed in {shares}."
     )
+    return Note(text, Weight.SETTING)
 
 
-def _reuse_cautions(instances: Sequence[Instance]) -> list[str]:
+def _reuse_cautions(instances: Sequence[Instance]) -> list[Note]:
     keys = np.concatenate([instance.pool.keys for instance in instances])
     n_distinct = len(np.unique(keys))
     if n_distinct == len(keys):
         return []
-    return [f"Caution: all instances draw on the same {n_distinct:,} prompts, so the intervals hold only for those."]
+
+    text = f"all instances draw on the same {n_distinct:,} prompts, so the intervals hold only for those."
+    return [Note(text, Weight.CAUTION)]
 
 
 def excerpt(instance: Instance) -> Instance:
@@ -109,7 +103,6 @@ REPORT = Report(
     metric_labels=METRIC_LABELS,
     baselines=lambda problem: BASELINES,
     notes=notes,
-    data_fault=data_fault,
     advice_caveat="Judging by the simulation alone",
     excerpt=excerpt,
     table=table,

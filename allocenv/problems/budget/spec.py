@@ -5,7 +5,7 @@ from allocenv.core.spec import ProblemSpec
 from allocenv.problems.budget.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.budget.own_data import OWN_DATA
 from allocenv.problems.budget.problem import Budget
-from allocenv.problems.budget.report import REPORT, filter_warning
+from allocenv.problems.budget.report import REPORT
 from allocenv.problems.budget.solvers.registry import DESCRIPTIONS, RULE_NAME, solvers_for
 from allocenv.problems.budget.solvers.value_per_token import TUNED_RULE
 
@@ -20,5 +20,4 @@ SPEC = ProblemSpec(
     own_data=OWN_DATA,
     report=REPORT,
     observation_rules={RULE_NAME: TUNED_RULE},
-    training_advice=lambda problem, agent, discount: filter_warning(problem),
 )

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from allocenv.problems.missions.routing.model import Routing
+from allocenv.utils.notes import Note
 
 
 class Shape(NamedTuple):
@@ -34,7 +35,7 @@ class MissionInstance:
     routing: Routing
     name: str = field(default="mission", compare=False)
     published: Mapping[str, float] = field(default_factory=dict, compare=False)
-    notes: tuple[str, ...] = field(default=(), compare=False)
+    notes: tuple[Note, ...] = field(default=(), compare=False)
     task_names: tuple[str, ...] = field(default=(), compare=False)
 
     @property

@@ -1,6 +1,5 @@
 """The solvers and instance sets of `missions`."""
 
-from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -15,6 +14,7 @@ from allocenv.problems.missions.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.readers.aircraft import AIRCRAFT_SETS
 from allocenv.problems.missions.solvers.registry import DESCRIPTIONS, solvers_for
+from allocenv.utils.notes import Note, merge_notes
 
 BASELINES = Baselines(
     naive="earliest_start",
@@ -23,7 +23,6 @@ BASELINES = Baselines(
     pretrained="two_stage",
     rivals=("hardest_first", "critical_path"),
 )
-MAX_NOTES = 3  # one that names a task differs from file to file
 METRIC_LABELS = {"makespan": "makespan (units of time)", "travel": "total travel time", "unserved": "tasks not served"}
 
 
@@ -39,10 +38,9 @@ def tasks_of(mission: MissionInstance) -> list[list[float]]:
     return rows
 
 
-def notes(problem: Missions, missions: Sequence[MissionInstance]) -> list[str]:
-    """Return what was most often assumed in reading the files, such as their speed."""
-    counts = Counter(note for mission in missions for note in mission.notes)
-    return [f"In {count} of {len(missions)} files, {note}." for note, count in counts.most_common(MAX_NOTES)]
+def notes(problem: Missions, missions: Sequence[MissionInstance]) -> list[Note]:
+    """Return what was assumed in reading the files, such as their speed."""
+    return merge_notes([mission.notes for mission in missions], lambda text, files: f"In {files}, {text}.")
 
 
 SPEC = ProblemSpec(

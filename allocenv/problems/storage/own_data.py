@@ -45,7 +45,7 @@ def split(problem: Storage) -> DataSplit:
     if len(traces) == 1:
         held_out = f"requests {len(traces[0]) // 2 + 1:,} to {len(traces[0]):,} of {problem.source}"
 
-    notes = problem.source_traces.notes
+    notes = [str(note) for note in problem.source_traces.notes]
     if max(map(len, traces)) != problem.max_requests:
         return DataSplit(held_out, note=" ".join(notes))
 

@@ -20,6 +20,7 @@ from allocenv.problems.storage.simulator.metrics import LATENCY_CURVE, latency_c
 from allocenv.problems.storage.simulator.simulation import MIN_RELIABLE_REQUESTS
 from allocenv.problems.storage.solvers.online import ONLINE_LEARNERS
 from allocenv.problems.storage.solvers.registry import TUNED_HEAT, linear_weights_for
+from allocenv.utils.notes import Note, Weight
 
 MAX_LOAD = 1.05  # slightly above 1, to allow for work that is still queued at the end
 
@@ -75,9 +76,11 @@ def outside_training(problem: Storage, training_params: Mapping[str, Any]) -> st
     return "with SSDs only, not with a hard disk" if has_disk and had_only_ssds else ""
 
 
-def notes(problem: Storage, windows: Sequence[Window]) -> list[str]:
+def notes(problem: Storage, windows: Sequence[Window]) -> list[Note]:
     """Return how a user's traces were read, and the devices on which they are played, which no file states."""
-    return [f"{problem.system.description}.", *problem.source_traces.notes] if _has_own_traces(problem) else []
+    if not _has_own_traces(problem):
+        return []
+    return [Note(f"{problem.system.description}.", Weight.SETTING), *problem.source_traces.notes]
 
 
 def episode_curves(state: BatchState, row: int) -> dict[str, list[float]]:
@@ -90,12 +93,13 @@ def table(problem: Storage, windows: Mapping[str, Window], rows: Sequence[Row]) 
     """Return storage's table, with notes on what was measured and how far it can be trusted."""
     system = problem.system
     is_guarded = problem.guard and ONLINE_LEARNERS.keys().isdisjoint(methods_of(rows))  # those have no guard
+    devices = "" if _has_own_traces(problem) else f"{system.description}. "  # otherwise, `notes` names them
 
     return OwnTable(
         rows=[_with_decision_time(row, windows[row.instance]) for row in rows],
         columns=_columns(problem),
         caption=(
-            f"{system.description}. {system.assumptions} "
+            f"{devices}{system.assumptions} "
             "Relative latency is 1 for a fast device of unlimited size, and excludes the policy's own computing time."
             + (f" {GUARD_SENTENCE}" if is_guarded else "")
             + (f" {TUNED_SENTENCE}" if problem.heat_settings else "")
@@ -165,21 +169,22 @@ def _columns(problem: Storage) -> tuple[Column, ...]:
     )
 
 
-def _trace_notes(problem: Storage, windows: Mapping[str, Window]) -> list[str]:
+def _trace_notes(problem: Storage, windows: Mapping[str, Window]) -> list[Note]:
     notes = []
     if len(windows) == 1:
         ((label, window),) = windows.items()
         n_measured = window.end - window.measure_from
-        notes.append(f"Measured: the last {n_measured:,} of {len(window):,} requests of {label}.")
-        notes.append(problem.system.describe_seeks(window.trace))
+        notes.append(Note(f"Measured: the last {n_measured:,} of {len(window):,} requests of {label}.", Weight.DETAIL))
+        if seeks := problem.system.describe_seeks(window.trace):
+            notes.append(Note(seeks, Weight.DETAIL))
 
     if short := [label for label, window in windows.items() if len(window) < MIN_RELIABLE_REQUESTS]:
         subject = f"the {len(windows[short[0]]):,} requests of {short[0]}"
-        notes.append(f"Caution: {subject} are too few for reliable results.{_about_others(short)}")
-    return [note for note in notes if note]
+        notes.append(Note(f"{subject} are too few for reliable results.{_about_others(short)}", Weight.CAUTION))
+    return notes
 
 
-def _overload_notes(rows: Sequence[Row]) -> list[str]:
+def _overload_notes(rows: Sequence[Row]) -> list[Note]:
     """Return a note on the trace on which a device is furthest from keeping up, if there is one."""
     overloaded = [row for row in rows if row.metrics["load"] > MAX_LOAD]
     if not overloaded:
@@ -187,14 +192,14 @@ def _overload_notes(rows: Sequence[Row]) -> list[str]:
 
     worst = max(overloaded, key=lambda row: row.metrics["load"])
     methods = ", ".join(methods_of([row for row in overloaded if row.instance == worst.instance]))
-    return [
-        f"Caution: {worst.instance} overloads a device under {methods}: it needs up to {worst.metrics['load']:.1f} "
+    text = (
+        f"{worst.instance} overloads a device under {methods}: it needs up to {worst.metrics['load']:.1f} "
         "times the time available, so these latencies depend on the length of the trace."
-        + _about_others({row.instance for row in overloaded})
-    ]
+    )
+    return [Note(text + _about_others({row.instance for row in overloaded}), Weight.CAUTION)]
 
 
-def _burst_notes(problem: Storage, rows: Sequence[Row]) -> list[str]:
+def _burst_notes(problem: Storage, rows: Sequence[Row]) -> list[Note]:
     """Return a note on the trace with the longest queues, since a device may keep up on average but not in bursts."""
     slowest_io_us = max(max(device.random_read_us, device.random_write_us) for device in problem.system.devices)
     limit_us = max(QUEUED_LATENCY_US, QUEUED_IOS * slowest_io_us)
@@ -205,13 +210,14 @@ def _burst_notes(problem: Storage, rows: Sequence[Row]) -> list[str]:
 
     worst = max(queued, key=lambda row: row.metrics["mean_latency_us"])
     seconds = worst.metrics["mean_latency_us"] / 1e6
-    return [
-        f"Caution: on {worst.instance}, a request takes {seconds:.1f} s on average under {worst.method}, which "
-        "suggests that bursts overload a device." + _about_others({row.instance for row in queued})
-    ]
+    text = (
+        f"on {worst.instance}, a request takes {seconds:.1f} s on average under {worst.method}, which "
+        "suggests that bursts overload a device."
+    )
+    return [Note(text + _about_others({row.instance for row in queued}), Weight.CAUTION)]
 
 
-def _tuning_notes(rows: Sequence[Row]) -> list[str]:
+def _tuning_notes(rows: Sequence[Row]) -> list[Note]:
     """Return a note on the best heuristic that only chooses what to prefetch, if it is ahead of `tuned_heat`."""
     methods = [name for name in (TUNED_HEAT, "no_prefetch", "readahead", "linear") if name in methods_of(rows)]
     if TUNED_HEAT not in methods:
@@ -220,7 +226,9 @@ def _tuning_notes(rows: Sequence[Row]) -> list[str]:
     best = min(methods, key=lambda name: fmean(row.objective for row in rows if row.method == name))
     if best == TUNED_HEAT:
         return []
-    return [f"Caution: {best} leaves placement to {TUNED_HEAT} here, so its result needs the same heat_settings."]
+
+    text = f"{best} leaves placement to {TUNED_HEAT} here, so its result needs the same heat_settings."
+    return [Note(text, Weight.CAUTION)]
 
 
 def _about_others(labels: Collection[str]) -> str:

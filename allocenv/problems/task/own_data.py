@@ -17,7 +17,7 @@ def split(problem: TaskAllocation) -> DataSplit:
     if not problem.is_plain:
         return files
 
-    note = " ".join([files.note, *describe_rules(problem, problem.file_instances)])
+    note = " ".join([files.note, *map(str, describe_rules(problem, problem.file_instances))])
     return files._replace(settings={**files.settings, "train_params.step_limit": problem.max_steps}, note=note.strip())
 
 

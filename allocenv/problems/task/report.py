@@ -16,6 +16,7 @@ from allocenv.problems.task.problem import MAX_STEP_LIMIT, TaskAllocation
 from allocenv.problems.task.solvers.registry import DISPATCH_RULES, has_linear_cma
 from allocenv.problems.task.state import EPSILON
 from allocenv.problems.task.teams.bounds import ends_too_late
+from allocenv.utils.notes import Note, Weight
 
 METRIC_LABELS = {
     "value": "value of the finished tasks",
@@ -67,18 +68,18 @@ def outside_training(problem: TaskAllocation, training_params: Mapping[str, Any]
     return "" if preset == problem.preset_name else f"on the preset {preset}, not on {problem.preset_name}"
 
 
-def describe_rules(problem: TaskAllocation, instances: Sequence[TaskInstance]) -> list[str]:
+def describe_rules(problem: TaskAllocation, instances: Sequence[TaskInstance]) -> list[Note]:
     """Return a note on the rules under which files are played, with what was assumed. Other instances need none."""
     if not any(instance.is_from_file for instance in instances):
         return []
 
     problem = problem.for_instances(instances)
     if problem.is_plain:
-        note = "Plain rules: a task opens when it arrives, and entities travel along a grid."
+        text = "Plain rules: a task opens when it arrives, and entities travel along a grid."
     else:
         params = problem.params_of(instances[0])
         constants = f"horizon={params.horizon:g}, decay={params.decay:g} and {instances[0].slots} slots"
-        note = f"The rules are those of the paper's preset {problem.preset_name}, with {constants}."
+        text = f"The rules are those of the paper's preset {problem.preset_name}, with {constants}."
 
     counts = Counter(assumption for instance in instances for assumption in instance.assumptions)
     clauses = [
@@ -86,8 +87,8 @@ def describe_rules(problem: TaskAllocation, instances: Sequence[TaskInstance]) -
         for assumption, count in counts.items()
     ]
     if clauses:
-        note += f" Assumed: {'; '.join(clauses)}. A file or --set can state `horizon`, `speed` and `decay`."
-    return [note]
+        text += f" Assumed: {'; '.join(clauses)}. A file or --set can state `horizon`, `speed` and `decay`."
+    return [Note(text, Weight.SETTING)]
 
 
 def table(problem: TaskAllocation, instances: Mapping[str, TaskInstance], rows: Sequence[Row]) -> OwnTable:
@@ -137,8 +138,8 @@ def _with_undone(row: Row, instance: TaskInstance) -> Row:
     return replace(row, metrics={**row.metrics, "undone": instance.n_tasks - row.metrics["done"]})
 
 
-def _as_notes(cautions: Sequence[str]) -> list[str]:
-    return [f"Caution: {caution}" for caution in cautions if caution]
+def _as_notes(cautions: Sequence[str]) -> list[Note]:
+    return [Note(caution, Weight.CAUTION) for caution in cautions if caution]
 
 
 def _step_limit_caution(problem: TaskAllocation, instances: Mapping[str, TaskInstance], rows: Sequence[Row]) -> str:

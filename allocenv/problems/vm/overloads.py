@@ -13,6 +13,7 @@ from allocenv.core import BoolArray
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.text import count_of
 from allocenv.problems.vm.reward.objective import Objective
+from allocenv.utils.notes import Note, Weight
 
 
 def pin_on_overloaded(cluster: Cluster, objective: str) -> Cluster:
@@ -21,7 +22,7 @@ def pin_on_overloaded(cluster: Cluster, objective: str) -> Cluster:
     return replace(cluster, movable=cluster.movable & ~is_pinned) if is_pinned.any() else cluster
 
 
-def overload_notes(clusters: Sequence[Cluster], objective: str) -> list[str]:
+def overload_notes(clusters: Sequence[Cluster], objective: str) -> list[Note]:
     """Return a caution about the overloaded machines of these clusters, if they have any."""
     n_machines = sum(len({overload.pm for overload in cluster.overloads}) for cluster in clusters)
     if n_machines == 0:
@@ -33,10 +34,9 @@ def overload_notes(clusters: Sequence[Cluster], objective: str) -> list[str]:
         treatment = "counts as full, and its VMs stay where they are"
     else:
         treatment = "counts as large enough for its VMs, so the results may be too good"
-    return [
-        f"Caution: found {count_of(n_machines, 'overloaded machine')}. Here, such a machine {treatment}. "
-        "Use `allocenv plan vm` to relieve it."
-    ]
+
+    finding = f"found {count_of(n_machines, 'overloaded machine')}. Here, such a machine {treatment}"
+    return [Note(f"{finding}. Use `allocenv plan vm` to relieve it.", Weight.CAUTION)]
 
 
 def _would_free_invented_room(cluster: Cluster, objective: Objective) -> BoolArray:

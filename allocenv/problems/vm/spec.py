@@ -17,12 +17,19 @@ from allocenv.problems.vm.solvers.large.divide_and_conquer import divide_if_larg
 from allocenv.problems.vm.solvers.linear import is_tuned_for
 from allocenv.problems.vm.solvers.look_ahead import LookAhead
 from allocenv.problems.vm.solvers.registry import DESCRIPTIONS, solvers_for
+from allocenv.utils.notes import Note, Weight, merge_notes
 
 METRIC_LABELS = {"gain": "improvement of the objective", "moves": "migrations", "emptied": "machines emptied"}
 ORIGINS = {
     **dict.fromkeys(SETS_FROM_REAL_DATA, origin.SEMI_SYNTHETIC),
     **dict.fromkeys([*REAL_SNAPSHOTS, *GOOGLE_PARTS], origin.REAL),
 }
+
+IGNORED_MOVE_PRICE = Note(
+    "the objective leaves out move_price, so the ranking favours methods that ignore it, as the episodes of our "
+    "pretrained agents do. To compare methods at equal cost, limit max_moves instead.",
+    Weight.CAUTION,
+)
 
 
 def baselines(problem: VMRescheduling) -> Baselines:
@@ -53,15 +60,11 @@ def adapt_portfolio(problem: VMRescheduling, solvers: Mapping[str, SolverSpec]) 
     return portfolio
 
 
-def notes(problem: VMRescheduling, clusters: Sequence[Cluster]) -> list[str]:
-    """Return cautions about overloaded machines, and about a price of moves, which only the rewards include."""
-    cautions = overload_notes(clusters, problem.objective)
-    if problem.move_price > 0:
-        cautions.append(
-            "Caution: the objective leaves out move_price, so the ranking favours methods that ignore it, as the "
-            "episodes of our pretrained agents do. To compare methods at equal cost, limit max_moves instead."
-        )
-    return cautions
+def notes(problem: VMRescheduling, clusters: Sequence[Cluster]) -> list[Note]:
+    """Return what the readers have left out, and cautions about overloaded machines and about a price of moves."""
+    reading_notes = merge_notes([cluster.notes for cluster in clusters], lambda text, files: f"{text} (In {files}.)")
+    price_cautions = [IGNORED_MOVE_PRICE] if problem.move_price > 0 else []
+    return [*reading_notes, *overload_notes(clusters, problem.objective), *price_cautions]
 
 
 SPEC = ProblemSpec(

@@ -12,6 +12,7 @@ from allocenv.problems.voting.instances.sets import INSTANCE_SETS, ORIGINS, VERS
 from allocenv.problems.voting.own_data import OWN_DATA
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.solvers.registry import DESCRIPTIONS, solvers_for
+from allocenv.utils.notes import Note, Weight
 
 BASELINES = Baselines(
     naive="self_consistency",
@@ -27,7 +28,7 @@ METRIC_LABELS = {
 }
 
 
-def notes(problem: Voting, instances: Sequence[Questions]) -> list[str]:
+def notes(problem: Voting, instances: Sequence[Questions]) -> list[Note]:
     """Return a caution if the batches have questions in common."""
     keys = np.concatenate([instance.question_keys for instance in instances])
     n_distinct = len(np.unique(keys))
@@ -35,10 +36,11 @@ def notes(problem: Voting, instances: Sequence[Questions]) -> list[str]:
         return []
 
     half = " (of a source, only the held-out half is used)" if problem.recordings else ""
-    return [
-        f"Caution: these batches repeat {n_distinct:,} questions{half}. The intervals hold for these questions, "
+    text = (
+        f"these batches repeat {n_distinct:,} questions{half}. The intervals hold for these questions, "
         "and would be wider for new ones."
-    ]
+    )
+    return [Note(text, Weight.CAUTION)]
 
 
 SPEC = ProblemSpec(

@@ -26,6 +26,7 @@ from allocenv.utils.display.plotting import prepare_drawing, to_png
 from allocenv.utils.errors import UserError
 from allocenv.utils.files.io import write_atomically
 from allocenv.utils.files.ownership import OutputFiles
+from allocenv.utils.notes import Note, Weight
 from allocenv.utils.options import comma_separated, repeated_option, validate_range
 
 PRESETS = ("dcmrta", "heteromrta")
@@ -39,7 +40,7 @@ class MissionPlan:
     """The schedule of a mission. Its `str()` is the report of `allocenv plan missions`."""
 
     document: Plan  # the content of plan.json: the `services` with their teams and times, and the `unserved` tasks
-    notes: tuple[str, ...]  # messages for the user, such as assumptions about the file
+    notes: tuple[Note, ...]  # messages for the user, such as assumptions about the file
     files: tuple[Path, ...]  # the files that were written
     show_table: bool  # whether the report lists the visits
 
@@ -164,10 +165,11 @@ def _in_style_of(file: MissionFile, document: Plan) -> Plan:
     )
 
 
-def _carried_notes(file: MissionFile) -> list[str]:
+def _carried_notes(file: MissionFile) -> list[Note]:
     """Return a note that lists the carried fields, if any, so that a misspelt field does not go unnoticed."""
     names = dict.fromkeys(name for record in file.records for name in record.carried_fields)
-    return [f"not used to plan: {', '.join(names)} (task fields are copied to plan.csv)"] if names else []
+    text = f"not used to plan: {', '.join(names)} (task fields are copied to plan.csv)"
+    return [Note(text, Weight.SETTING)] if names else []
 
 
 def _write_files(document: Plan, file: MissionFile, folder: Path) -> tuple[Path, ...]:

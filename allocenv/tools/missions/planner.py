@@ -14,6 +14,7 @@ from allocenv.problems.missions.solvers.first_schedule import TIME_FRACTION, bes
 from allocenv.tools.missions.agent_schedule import pretrained_schedule, schedule_with
 from allocenv.tools.missions.document import Plan, mission_time
 from allocenv.tools.missions.schedule import schedule_to_plan
+from allocenv.utils.notes import Note, Weight
 
 AGENT_FRACTION = 0.25  # of the search's time, for an agent's schedule
 PRETRAINED_FRACTION = 0.6  # where the pretrained agent is used, the search adds little to its schedule
@@ -21,7 +22,7 @@ PRETRAINED_FRACTION = 0.6  # where the pretrained agent is used, the search adds
 
 def plan_day(
     mission: RoutingMission, source: str, seconds: float, seed: int, agent: Agent | None = None
-) -> tuple[Plan, tuple[str, ...]]:
+) -> tuple[Plan, tuple[Note, ...]]:
     """Return the best plan found in time and, with an agent, a note on the agent's own schedule."""
     start_time = clock.now()
     agent_seconds = (PRETRAINED_FRACTION if agent is None else AGENT_FRACTION) * seconds
@@ -38,8 +39,11 @@ def plan_day(
         return plan, ()
 
     if schedule.routes == agent_schedule.routes:
-        return replace(plan, found_by=agent.name), (f"{agent.name} made this plan; the search found no better one.",)
-    return plan, (f"The search replaced the plan of {agent.name}, {_describe_schedule(mission, agent_schedule)}.",)
+        plan = replace(plan, found_by=agent.name)
+        text = f"{agent.name} made this plan; the search found no better one."
+    else:
+        text = f"The search replaced the plan of {agent.name}, {_describe_schedule(mission, agent_schedule)}."
+    return plan, (Note(text, Weight.SETTING),)
 
 
 def search_from_rules(routing: Routing, seconds: float, seed: int, other_start: Schedule | None = None) -> Schedule:

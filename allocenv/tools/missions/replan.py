@@ -19,13 +19,14 @@ from allocenv.tools.missions.terminal import short_name
 from allocenv.tools.missions.violations import find_violations
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import InputError, UserError, one_line
+from allocenv.utils.notes import Note, Weight
 
 ALTERNATIVE_FRACTION = 0.1  # of the time limit, for a search that may change all that has not started
 
 
 def replan(
     mission: RoutingMission, request: ReplanRequest, source: str, seconds: float, seed: int
-) -> tuple[Plan, tuple[str, ...]]:
+) -> tuple[Plan, tuple[Note, ...]]:
     """Return a plan for the whole day, found within about `seconds`, and notes for the user.
 
     The first note sums up the changes. A second one follows if the day is already over, or if more changes would give
@@ -65,12 +66,15 @@ def replan(
         return replace(plan, absent=tuple(request.absent), violations=tuple(violations))
 
     plan = whole_day(schedule)
-    changes = _describe_changes(planned_tasks, plan)
+    summary = _describe_changes(planned_tasks, plan)
     if still_absent:
-        changes += f"; still absent (see `absent` in {request.plan_path}): {', '.join(map(short_name, still_absent))}"
+        summary += f"; still absent (see `absent` in {request.plan_path}): {', '.join(map(short_name, still_absent))}"
+    changes = Note(summary, Weight.SETTING)
+
     if plan.services and plan.makespan is not None and plan.makespan <= request.time:
         end, now = (mission_time(mission, time) for time in (plan.makespan, request.time))
-        return plan, (changes, f"Caution: the plan is finished at {end}, so nothing is left to plan at {now} (--now).")
+        text = f"the plan is finished at {end}, so nothing is left to plan at {now} (--now)."
+        return plan, (changes, Note(text, Weight.CAUTION))
 
     try:
         alternative = whole_day(free_schedule)
@@ -80,7 +84,9 @@ def replan(
     gain = describe_gain(mission, plan, alternative, request.time)
     if not gain:
         return plan, (changes,)
-    return plan, (changes, f"{gain} In that plan, {_describe_changes(planned_tasks, alternative)}.")
+
+    text = f"{gain} In that plan, {_describe_changes(planned_tasks, alternative)}."
+    return plan, (changes, Note(text, Weight.SETTING))
 
 
 def _remaining_mission(mission: RoutingMission, progress: DayProgress, request: ReplanRequest) -> RoutingMission:

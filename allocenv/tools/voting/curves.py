@@ -38,6 +38,7 @@ from allocenv.utils.display.escaping import chart_text
 from allocenv.utils.display.spelling import parse_names
 from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import fingerprint
+from allocenv.utils.notes import Note, Weight
 from allocenv.utils.processes.pool import TaskName, local_pool
 
 BASELINE = "self_consistency"  # always run, because it sets the accuracy that the others must reach
@@ -56,7 +57,7 @@ COLUMNS = (
     *(Column(f"accuracy % at {budget}", f"accuracy_at_{budget}", digits=2, scale=100) for budget in TABLE_BUDGETS),
     Column(f"tokens to match {TARGET_BUDGET} samples", "token_ratio", digits=2),
 )
-NOTE = (
+CAPTION = (
     "Budgets are in mean samples per question. Last column: the tokens needed for the accuracy of self-consistency "
     f"with {TARGET_BUDGET} samples, as a fraction of its tokens (inf: never). Seeds only reorder the samples."
 )
@@ -101,9 +102,10 @@ def compare_methods(
         rules=(BEST_RULE,),
         fingerprints={source: fingerprint(recordings)},
         provenance={**provenance(), "seed": seeds[0]},
-        details={"notes": _caveats(recordings), "selection": selection._asdict()},
+        details={"selection": selection._asdict()},
         columns=COLUMNS,
-        note=NOTE,
+        caption=CAPTION,
+        notes=tuple(_caveats(recordings)),
         origin=ORIGINS.get(source, origin.SUPPLIED),
     )
 
@@ -129,17 +131,17 @@ def _choose_methods(source: str, names: str, recordings: Sequence[Recording]) ->
     return chosen
 
 
-def _caveats(recordings: Sequence[Recording]) -> list[str]:
+def _caveats(recordings: Sequence[Recording]) -> list[Note]:
     notes = []
     if not all(recording.has_labels for recording in recordings):
-        notes.append("Caution: the samples have no field `correct`, so accuracy is the agreement with the majority.")
+        text = "the samples have no field `correct`, so accuracy is the agreement with the majority."
+        notes.append(Note(text, Weight.CAUTION))
 
     n_samples = np.concatenate([recording.samples.n_samples for recording in recordings])
     n_short = np.count_nonzero(n_samples < 2 * TARGET_BUDGET)
     if n_short:
-        notes.append(
-            f"{n_short} questions have fewer than {2 * TARGET_BUDGET} samples, which limits adaptive heuristics."
-        )
+        text = f"{n_short} questions have fewer than {2 * TARGET_BUDGET} samples, which limits adaptive heuristics."
+        notes.append(Note(text, Weight.SETTING))
     return notes
 
 

@@ -20,6 +20,7 @@ from rich.segment import Segment
 from rich.table import Table
 
 from allocenv.utils.display.escaping import encodable_text
+from allocenv.utils.notes import Note
 
 WIDTH = 100  # table width when writing to a file or pipe
 LINE_SECONDS = 20.0  # the interval between progress lines in a log
@@ -57,10 +58,10 @@ def printed_text(print_to: Callable[[Console], None]) -> str:
     return buffer.getvalue().removesuffix("\n")
 
 
-def print_lines(console: Console, lines: Iterable[str]) -> None:
-    """Print each line verbatim, without wrapping or highlighting it."""
+def print_lines(console: Console, lines: Iterable[str | Note]) -> None:
+    """Print each line or note verbatim, without wrapping or highlighting it."""
     for line in lines:
-        console.print(line, markup=False, highlight=False, soft_wrap=True)
+        console.print(str(line), markup=False, highlight=False, soft_wrap=True)
 
 
 def written_lines(files: Sequence[os.PathLike[str]]) -> list[str]:

@@ -11,9 +11,11 @@ from allocenv.agents.solvers.portfolio import default_portfolio, portfolio_with
 from allocenv.cli.app import app
 from allocenv.core.solving.clock import counted
 from allocenv.core.solving.solver import SolverOptions
+from allocenv.evaluation.tables.text import cautions
 from allocenv.planner import run_portfolio
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.readers.bytedance import write_bytedance
+from allocenv.problems.vm.spec import IGNORED_MOVE_PRICE
 
 
 def first_problem(set_name, **params):
@@ -70,14 +72,14 @@ def test_an_evaluation_says_when_an_agent_was_trained_for_another_objective(obje
     results = allocenv.evaluate(
         "vm", {"mine": "vm_vmr2l"}, against="vmr2l", limit=1, seconds=0.01, n_pms=6, objective=objective
     )
-    notes = [note for note in results.details["notes"] if "another objective (fragment rate)" in note]
-    assert [note.partition(" were ")[0] for note in notes] == ([] if is_covered else ["Caution: mine and vmr2l"])
+    notes = [note for note in cautions(results) if "another objective (fragment rate)" in note.text]
+    assert [note.text.partition(" were ")[0] for note in notes] == ([] if is_covered else ["mine and vmr2l"])
 
 
 def test_an_evaluation_says_that_its_ranking_leaves_out_the_price_of_moves():
     results = allocenv.evaluate("vm", against="greedy", limit=1, n_pms=6, move_price=0.4)
 
-    assert any("leaves out move_price" in note for note in results.details["notes"])
+    assert IGNORED_MOVE_PRICE in results.notes
 
 
 @pytest.mark.slow

@@ -10,6 +10,7 @@ from allocenv.core.reporting.rows import Row
 from allocenv.evaluation.analysis.behaviour import compare_behaviour
 from allocenv.evaluation.results import Results, ResultsByProblem
 from allocenv.evaluation.tables.overview import overview_of_all
+from allocenv.utils.notes import Note, Weight
 
 KINDS = {"mine": "yours", "greedy": "naive", "two_stage": "pretrained", "planner": "planner"}
 
@@ -118,7 +119,8 @@ def test_an_invalid_plan_has_no_objective_and_its_warning_names_the_problem():
 
 
 def test_only_the_cautions_are_kept_of_a_problems_notes():
-    text = str(together(replace(VM, details={"notes": ["Parameters: n_pms=20.", "Caution: this."]}), TASK))
+    notes = (Note("Parameters: n_pms=20.", Weight.SETTING), Note("this.", Weight.CAUTION))
+    text = str(together(replace(VM, notes=notes), TASK))
 
     assert "vm | Caution: this." in text
     assert "Parameters" not in text

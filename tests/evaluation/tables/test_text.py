@@ -8,12 +8,12 @@ import pytest
 
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.core.reporting.rows import Column, Row
-from allocenv.evaluation.analysis.result_data import BACKGROUND
 from allocenv.evaluation.analysis.summary import PERCENT, choose_reference, summarize
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.latex import latex_table
 from allocenv.evaluation.tables.text import footnotes, markdown_table, print_table
 from allocenv.utils.display.console import printed_text
+from allocenv.utils.notes import Note, Weight
 
 
 def row(method, instance, objective, **fields):
@@ -389,8 +389,9 @@ def test_a_rule_that_its_limit_has_stopped_is_marked_but_a_search_is_not():
 
 
 def test_the_terminal_has_only_the_legend_and_the_setting():
-    details = {"notes": ["Read this."], BACKGROUND: ["A detail."], "reused": ["greedy"]}
-    results = replace(SCORED, details=details, checkpoints={"mine": (CheckpointInfo(True, 9, 9, 9),)})
+    notes = (Note("Read this.", Weight.SETTING), Note("A detail.", Weight.DETAIL))
+    details = {"reused": ["greedy"]}
+    results = replace(SCORED, notes=notes, details=details, checkpoints={"mine": (CheckpointInfo(True, 9, 9, 9),)})
 
     assert str(results).endswith("\n\n± is the 95% confidence interval. * Not significant. Read this.")
     assert all(note in details_of(results) for note in ("Score: 0 is greedy", "Read this.", "A detail."))
@@ -398,7 +399,7 @@ def test_the_terminal_has_only_the_legend_and_the_setting():
 
 
 def test_the_terminal_has_every_caution_and_every_warning():
-    cautions = [f"Caution: number {number}." for number in range(6)]
-    results = replace(SCORED, details={"notes": cautions}, warnings={"mine": "READS THE FUTURE"})
+    cautions = tuple(Note(f"number {number}.", Weight.CAUTION) for number in range(6))
+    results = replace(SCORED, notes=cautions, warnings={"mine": "READS THE FUTURE"})
 
-    assert all(text in str(results) for text in [*cautions, "Warning: mine: reads the future"])
+    assert all(text in str(results) for text in [*map(str, cautions), "Warning: mine: reads the future"])

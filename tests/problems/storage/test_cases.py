@@ -10,6 +10,7 @@ from allocenv.tools.storage.fit.fio import read_fio
 from allocenv.tools.storage.fit.fitting import TooFewJobs, fit_device
 from allocenv.tools.storage.fit.report import run_fit
 from allocenv.utils.errors import InputError
+from tests.support.notes import words
 from tests.support.paths import DATA
 
 CASES = DATA / "cases" / "storage"
@@ -61,7 +62,7 @@ def test_one_option_reads_every_line(name, options, header_lines):
 
 def test_logs_of_events_give_only_their_requests():
     assert len(read_requests(CASES / "blkparse_all.txt").trace) == 150
-    assert "issued to the device" in read_requests(CASES / "blkparse_only_D.txt").note
+    assert "issued to the device" in words(read_requests(CASES / "blkparse_only_D.txt").notes)
 
     log = (CASES / "fio_v2.log").read_text()
     assert len(read_requests(CASES / "fio_v2.log").trace) == log.count(" read ") + log.count(" write ")

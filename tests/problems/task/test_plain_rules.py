@@ -18,6 +18,8 @@ from allocenv.problems.task.instances.files import read_instance
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.teams.bounds import upper_bound
 from allocenv.utils.errors import UserError
+from allocenv.utils.notes import Weight
+from tests.support.notes import weights, words
 
 UNIX_TIME = 1_600_000_000
 METHODS = [("task", "greedy"), ("task", "nearest"), ("task", "rate"), ("task/members", "greedy")]
@@ -57,7 +59,7 @@ def metrics(*args, **kwargs):
 
 
 def notes(results):
-    return " ".join(results.details["notes"])
+    return words(results.notes)
 
 
 # The whole day
@@ -72,7 +74,7 @@ def test_a_long_day_is_played_whole(problem, method):
 
     assert results.rows[0].metrics["value"] == 16_000
     assert results.rows[0].metrics["response"] == 0
-    assert "Caution" not in notes(results)
+    assert Weight.CAUTION not in weights(results.notes)
 
 
 def test_all_tasks_that_have_arrived_are_served_at_once():
@@ -189,7 +191,7 @@ def test_a_generated_file_plays_as_it_was_generated(preset, succeeds):
     results = evaluate()
 
     assert results.rows[0].metrics == metrics([instance], preset=preset)
-    assert "Caution" not in notes(results)
+    assert Weight.CAUTION not in weights(results.notes)
 
 
 def test_naming_the_default_preset_adds_no_rivals():

@@ -214,7 +214,7 @@ def test_a_far_shorter_day_is_named_with_an_option_that_gives_it(tmp_path):
     mission["entities"] += [{"id": name, "x": 0, "y": 0} for name in ("r3", "r4")]
 
     result = replan_day(mission, tmp_path, now=2)
-    (horizon,) = re.findall(r"--horizon (\S+): it could end at 28.00 instead of 48.00", result.notes[-1])
+    (horizon,) = re.findall(r"--horizon (\S+): it could end at 28.00 instead of 48.00", result.notes[-1].text)
 
     assert result.document.makespan == pytest.approx(48)
     assert replan_day(mission, tmp_path, now=2, horizon=horizon).document.makespan <= float(horizon) < 35
@@ -227,7 +227,7 @@ def test_far_less_travel_is_named(tmp_path):
 
     result = replan_day(mission, tmp_path, now=2, objective="travel")
 
-    assert "the travel time could be 14.00 instead of 22.00" in result.notes[-1]
+    assert "the travel time could be 14.00 instead of 22.00" in result.notes[-1].text
 
 
 @pytest.mark.parametrize("objective", ["finish", "travel"])

@@ -17,6 +17,7 @@ from allocenv.tools.missions.figure import plan_figure
 from allocenv.tools.missions.pipeline import plan_missions
 from allocenv.utils.errors import InputError
 from tests.reference.mission_judge import Judge, most_value
+from tests.support.notes import words
 from tests.support.paths import DOCS
 from tests.support.random_missions import drawn_mission
 
@@ -70,7 +71,7 @@ def checked_plan(mission, folder, seconds=0.3, **options):
     assert judge.faults(plan) == []
     assert [entry["task"] for entry in plan["unserved"] if judge.fits(plan, entry["task"])] == []
 
-    return plan, result.notes
+    return plan, tuple(note.text for note in result.notes)
 
 
 def teams(plan):
@@ -152,7 +153,7 @@ def test_longitudes_and_latitudes_give_distances_in_kilometres(tmp_path):
     (note,) = result.notes
 
     assert result.document.travel == pytest.approx(plan["travel"])
-    assert note.startswith("x and y look like longitudes and latitudes")
+    assert note.text.startswith("x and y look like longitudes and latitudes")
 
     # The field names `lon` and `lat` need no note.
     path.write_text(text.replace('"x"', '"lon"').replace('"y"', '"lat"'))
@@ -234,7 +235,7 @@ def test_assumptions_about_the_file_are_reported(mission, remark, tmp_path):
     (tmp_path / "mission.json").write_text(json.dumps(mission))
     notes = plan_missions(tmp_path / "mission.json", seconds=0.05).notes
 
-    assert remark in " ".join(notes)
+    assert remark in words(notes)
     assert bool(notes) == bool(remark)
 
 
@@ -322,7 +323,7 @@ def replan(mission, folder, now, absent=()):
     plan = json.loads(plan_json(result.document))
     assert Judge(mission).faults(plan) == []
 
-    return {task["task"]: task["starts"] for task in plan["tasks"]}, result.notes
+    return {task["task"]: task["starts"] for task in plan["tasks"]}, tuple(note.text for note in result.notes)
 
 
 @pytest.mark.parametrize(("now", "is_over"), [(59, False), (720, True)])

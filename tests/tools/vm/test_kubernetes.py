@@ -24,6 +24,7 @@ from allocenv.utils.errors import InputError
 from benchmarks.clusters.kubernetes_objects import DRIVER, ZONE, budget, claim, cluster, disk, node, pod, volume
 from tests.reference.kubernetes_scheduler import ReferenceScheduler
 from tests.support.fuzz_kubernetes import refused_steps
+from tests.support.notes import words
 from tests.support.paths import DATA
 
 Json = dict[str, Any]
@@ -158,7 +159,7 @@ def test_room_that_a_terminating_pod_will_free_is_reported(other: str, is_report
     items = [A, B, ending, pod("z-1", "a", other, owner=None), pod("y-1", "b", "4", owner=None), BIG]
     notes = read_kubernetes(Path("x"), json.dumps(cluster(*items))).notes
 
-    assert any("leave room for default/big-1 (on a)" in note for note in notes) == is_reported
+    assert ("leave room for default/big-1 (on a)" in words(notes)) == is_reported
 
 
 @pytest.mark.parametrize("owner", ["ReplicaSet", "StatefulSet", "ReplicationController", "CloneSet"])
@@ -428,7 +429,7 @@ def test_pods_behind_a_pending_one_of_their_stateful_set_stay() -> None:
 def test_a_pending_pod_that_no_taint_holds_back_is_named_if_others_wait() -> None:
     tolerant = pod("bold-1", None, spec={"tolerations": [{"operator": "Exists"}]})
     notes = [read_kubernetes("x", json.dumps(cluster(A, tolerant, *more))).notes for more in ((), (BIG,))]
-    assert ["bold-1" in " ".join(file_notes) for file_notes in notes] == [False, True]
+    assert ["bold-1" in words(file_notes) for file_notes in notes] == [False, True]
 
 
 def test_a_quantity_in_words_is_refused_with_its_pod(tmp_path: Path) -> None:
@@ -510,7 +511,7 @@ def test_a_file_without_the_pods_of_all_namespaces_is_noticed() -> None:
         read_kubernetes(Path("x"), json.dumps(cluster(A, pod("x-1", "a", namespace=space)))).notes
         for space in ("default", "kube-system")
     ]
-    assert ["pods of kube-system" in note[0] for note in notes] == [True, False]
+    assert ["pods of kube-system" in words(file_notes) for file_notes in notes] == [True, False]
 
 
 def preferred(kind: str, term: Json) -> Json:

@@ -18,6 +18,7 @@ from allocenv.utils.errors import InputError
 from allocenv.utils.files.io import FileVersion, missing_file
 from allocenv.utils.files.paths import data_file
 from allocenv.utils.hashing import checksum
+from allocenv.utils.notes import Note
 
 if TYPE_CHECKING:  # a reader is imported only when a file is read
     from allocenv.problems.budget.readers.history import RolloutHistory
@@ -43,7 +44,7 @@ class SimulatedLog(NamedTuple):
     passes: float  # the log's rollouts, as passes over its prompts with groups of 8
     logged_mixed: float  # the share of its groups that have both outcomes
     simulated_mixed: float  # the expected share, if the same groups were sampled from the pool
-    seems_filtered: bool
+    notes: tuple[Note, ...]  # those of its reader
 
 
 def load_pools(source: str | os.PathLike[str], columns: str | None = None) -> dict[str, Pool]:
@@ -72,8 +73,8 @@ def _simulate_log(version: FileVersion, columns: str | None) -> SimulatedLog:
     from allocenv.problems.budget.readers.history import read_history
 
     history = read_history(version.path, columns)
-    for note in history.notes:
-        warn_once(note)
+    for note in history.notes:  # an environment or a training has no table below which they could stand
+        warn_once(str(note))
 
     if np.median(np.bincount(history.prompt, history.rollouts)) < 2:
         reason = "which cannot show how often a group has both correct and wrong rollouts"
@@ -84,7 +85,7 @@ def _simulate_log(version: FileVersion, columns: str | None) -> SimulatedLog:
     prompts = _outcomes_by_prompt(history)
     pool = Pool(draw_rates(prompts, source, history.identities), _lengths(history), source, _keys_of_log(history))
     passes = float(history.rollouts.sum()) / (GRPO_GROUP * pool.n_prompts)
-    return SimulatedLog(pool, passes, *mixed_shares(prompts, pool.rates), history.seems_filtered)
+    return SimulatedLog(pool, passes, *mixed_shares(prompts, pool.rates), history.notes)
 
 
 def _pool_of_published_run(history: "RolloutHistory") -> Pool:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import InputError, one_line
+from allocenv.utils.notes import Note, Weight
 
 OUTCOME_FIELDS = ("correct", "pass_rate", "rollouts", "reward")
 FIELDS = ("prompt_id", *OUTCOME_FIELDS, "step", "tokens", "source")
@@ -105,7 +106,7 @@ def _trl_reward_functions(columns: Sequence[str], column_of: Mapping[str, str]) 
     return tuple(column for column in columns if column not in (*TRL_COLUMNS, *column_of.values()))
 
 
-def reward_column_notes(source: str, headers: Sequence[LogHeader]) -> list[str]:
+def reward_column_notes(source: str, headers: Sequence[LogHeader]) -> list[Note]:
     """Return a note for the user if the log has several columns that could measure success.
 
     Raises:
@@ -118,7 +119,8 @@ def reward_column_notes(source: str, headers: Sequence[LogHeader]) -> list[str]:
         if other_columns:
             expected = f"it on all lines, or --columns {command_line('reward=' + min(other_columns))}"
             raise InputError(source, f"field {VERL_ACCURACY_COLUMN}", "it on some lines only", expected)
-        return [f"Success is read from the column {VERL_ACCURACY_COLUMN}; --columns reward=NAME chooses another."]
+        text = f"Success is read from the column {VERL_ACCURACY_COLUMN}; --columns reward=NAME chooses another."
+        return [Note(text, Weight.DETAIL)]
 
     unused_columns: set[str] = set()
     for header in headers:
@@ -128,11 +130,11 @@ def reward_column_notes(source: str, headers: Sequence[LogHeader]) -> list[str]:
     if not reward_columns or not candidates:
         return []
 
-    warning = (
-        f"Warning: success is read from the column {min(reward_columns)}. If that includes terms for length or format, "
+    text = (
+        f"success is read from the column {min(reward_columns)}. If that includes terms for length or format, "
         f"use correctness alone: --columns reward={' or '.join(map(command_line, candidates))}."
     )
-    return [warning]
+    return [Note(text, Weight.CAUTION)]
 
 
 def _outcomes(column_of: Mapping[str, str]) -> set[str]:

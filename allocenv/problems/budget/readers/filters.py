@@ -8,15 +8,16 @@ Source: Yu et al., "DAPO", arXiv 2503.14476.
 import numpy as np
 
 from allocenv.core import Array, LongArray
+from allocenv.utils.notes import Note, Weight
 
 MIN_GROUPS = 50
 MIN_EXPECTED_UNIFORM_GROUPS = 5
 MAX_UNIFORM_SHARE = 0.01
 
-FILTERED = "the log seems to be filtered"
-FILTER_WARNING = (
-    f"{FILTERED}, since hardly any group is wholly right or wrong. The results may then not hold for your whole data "
-    "set. Log the groups before a filter such as DAPO's drops any."
+FILTERED_LOG = Note(
+    "the log seems to be filtered, since hardly any group is wholly right or wrong. The results may then not hold for "
+    "your whole data set. Log the groups before a filter such as DAPO's drops any.",
+    Weight.OBJECTION,
 )
 
 

@@ -44,7 +44,7 @@ from allocenv.problems.budget.readers.columns import (
     reward_column_notes,
 )
 from allocenv.problems.budget.readers.correctness import RewardScale, summarise_groups
-from allocenv.problems.budget.readers.filters import seems_filtered
+from allocenv.problems.budget.readers.filters import FILTERED_LOG, seems_filtered
 from allocenv.problems.budget.readers.formats import read_lines
 from allocenv.problems.budget.readers.questions import QuestionFields, identity_of, merged_group_notes, name_questions
 from allocenv.problems.budget.readers.record import EMPTY_CELLS, LogRecord
@@ -55,19 +55,22 @@ from allocenv.utils.errors import InputError, one_line
 from allocenv.utils.files.folders import list_data, validate_distinct
 from allocenv.utils.files.graders import GraderCheck, response_key
 from allocenv.utils.files.tables import parse_columns
+from allocenv.utils.notes import Note, Weight
 
 NO_SOURCE = ""
 MODEL_COLUMN = re.compile(r"(model|policy|checkpoint)(_(name|id|path|name_or_path))?", re.IGNORECASE)
 LENGTH_COLUMN = re.compile(r"(?<![a-z])(tok|toks|tokens|len|length)(?![a-z])", re.IGNORECASE)
 MIN_DISTINCT_RESPONSES = 5  # fewer, such as the letters of a multiple choice, repeat by chance
-NOISY_REWARDS_NOTE = (
-    "Warning: the rewards vary within nearly every group, with no clear step between wrong and right. Success rates "
-    "read from them mean little, and prompts chosen by them may be worse than random ones. Log correctness alone, and "
-    "pass --columns reward=NAME."
+NOISY_REWARDS = Note(
+    "the rewards vary within nearly every group, with no clear step between wrong and right. Success rates read from "
+    "them mean little, and prompts chosen by them may be worse than random ones. Log correctness alone, and pass "
+    "--columns reward=NAME.",
+    Weight.CAUTION,
 )
-REPEATED_RESPONSES_NOTE = (
-    "Warning: every response occurs on several lines of its prompt, and each line counts as a rollout. If the log "
-    "repeats them, for example once for each way of grading, keep only one line for each."
+REPEATED_RESPONSES = Note(
+    "every response occurs on several lines of its prompt, and each line counts as a rollout. If the log repeats "
+    "them, for example once for each way of grading, keep only one line for each.",
+    Weight.CAUTION,
 )
 
 
@@ -85,8 +88,7 @@ class RolloutHistory(NamedTuple):
     distinct_rewards: tuple[float, ...]  # ascending; empty if the log has counts or pass rates
     n_unscored: int  # rollouts without a reward, which were left out
     has_steps: bool
-    notes: tuple[str, ...] = ()  # messages for the user about how the columns were interpreted
-    seems_filtered: bool = False  # whether the groups that were wholly right or wrong seem to have been dropped
+    notes: tuple[Note, ...] = ()  # how the columns were interpreted, and any doubts about the log
 
     @property
     def has_tokens(self) -> bool:
@@ -191,8 +193,10 @@ class _HistoryReader:
         visits = [self.visits[key] for key in keys]
         self._reject_group_means()
         n_correct, reward_notes = _count_correct(visits)
-        notes += reward_notes
         n_rollouts = np.array([visit.n_rollouts for visit in visits], np.int64)
+        notes += reward_notes
+        if not reward_notes and seems_filtered(n_correct, n_rollouts):
+            notes.append(FILTERED_LOG)
 
         source_columns = {header.column_of["source"] for header in self.headers if "source" in header.column_of}
         prompt_of: dict[int, int] = {}  # by question, in the order of first visits
@@ -210,7 +214,6 @@ class _HistoryReader:
             n_unscored=self.n_unscored_by_step.total(),
             has_steps=bool(self.has_steps),
             notes=tuple(notes),
-            seems_filtered=not reward_notes and seems_filtered(n_correct, n_rollouts),
         )
 
     def _records(self, file: str) -> Iterator[LogRecord]:
@@ -257,7 +260,7 @@ class _HistoryReader:
         visit.lines.append(content)
         return question, step, content
 
-    def _drop_repeated_steps(self) -> list[str]:
+    def _drop_repeated_steps(self) -> list[Note]:
         """Keep only the first step at which a generation was written, and return a note if there were others."""
         groups_by_step: defaultdict[float, dict[int, GroupSummary]] = defaultdict(dict)
         for key, visit in self.visits.items() if self.has_steps else ():
@@ -269,7 +272,7 @@ class _HistoryReader:
             del self.n_unscored_by_step[step]
 
         found = f"{len(repeats):,} of the log's {len(groups_by_step):,} steps repeat the rollouts of the step before"
-        return [f"{found}, and are left out."] if repeats else []
+        return [Note(f"{found}, and are left out.", Weight.DETAIL)] if repeats else []
 
     def _read_step(self, record: LogRecord) -> float:
         has_step = record.has_value("step")
@@ -302,7 +305,7 @@ class _HistoryReader:
 
         return n_correct, n_rollouts
 
-    def _column_notes(self) -> list[str]:
+    def _column_notes(self) -> list[Note]:
         notes = []
         if "reward" not in self.overrides:
             notes += reward_column_notes(self.source, self.headers)
@@ -310,20 +313,19 @@ class _HistoryReader:
         header = self.headers[0]
         if "tokens" not in header.column_of and (lengths := [*filter(LENGTH_COLUMN.search, header.columns)]):
             option = command_line(f"tokens={lengths[0]}")
-            notes.append(
-                f"All rollouts count as equally long. If {lengths[0]} is their length, add --columns {option}."
-            )
+            text = f"All rollouts count as equally long. If {lengths[0]} is their length, add --columns {option}."
+            notes.append(Note(text, Weight.DETAIL))
 
         ids_are_texts = self.headers[0].column_of["prompt_id"] in PROMPT_TEXT_COLUMNS
         if ids_are_texts and self.has_steps and self.distinct_rewards:
             notes += merged_group_notes([visit.n_rollouts for visit in self.visits.values()])
         return notes
 
-    def _repetition_notes(self) -> list[str]:
+    def _repetition_notes(self) -> list[Note]:
         distinct_responses = {response for _, _, response in self.response_counts}
         if len(distinct_responses) < MIN_DISTINCT_RESPONSES or min(self.response_counts.values()) == 1:
             return []
-        return [REPEATED_RESPONSES_NOTE]
+        return [REPEATED_RESPONSES]
 
     def _reject_group_means(self) -> None:
         """Raise InputError if the correct counts or per-rollout rewards look like group means."""
@@ -338,8 +340,8 @@ class _HistoryReader:
             raise InputError(self.source, "field reward", "a single graded reward per prompt and step", expected)
 
 
-def _count_correct(visits: list[_Visit]) -> tuple[Array, list[str]]:
-    """Return the correct rollouts of each visit, [G], and a warning if the rewards do not show them."""
+def _count_correct(visits: list[_Visit]) -> tuple[Array, list[Note]]:
+    """Return the correct rollouts of each visit, [G], and a caution if the rewards do not show them."""
     rewards = np.array([reward for visit in visits for reward in visit.rewards])
     visit_of = np.repeat(np.arange(len(visits)), [len(visit.rewards) for visit in visits])
     groups = summarise_groups(rewards, visit_of, len(visits))
@@ -347,4 +349,4 @@ def _count_correct(visits: list[_Visit]) -> tuple[Array, list[str]]:
     scale = RewardScale()
     scale.add(groups, is_new=np.ones(len(visits), bool))
     n_correct, _ = scale.count_correct(groups, solved=np.zeros(len(visits)))
-    return n_correct + [visit.n_correct for visit in visits], [NOISY_REWARDS_NOTE] if scale.is_noisy() else []
+    return n_correct + [visit.n_correct for visit in visits], [NOISY_REWARDS] if scale.is_noisy() else []

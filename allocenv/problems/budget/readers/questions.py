@@ -7,6 +7,8 @@ from collections import Counter
 from collections.abc import Container, Mapping, Sequence
 from typing import NamedTuple, TypeAlias
 
+from allocenv.utils.notes import Note, Weight
+
 #: Columns that describe the question rather than an individual rollout.
 DETAIL_COLUMNS = ("gts", "ground_truth", "data_source", "image_id", "image_path", "image_url")
 
@@ -34,7 +36,7 @@ def identity_of(question: QuestionFields, source_columns: Container[str]) -> str
     return "\n".join([question.name, *values])
 
 
-def name_questions(questions: Sequence[QuestionFields]) -> tuple[list[str], list[str]]:
+def name_questions(questions: Sequence[QuestionFields]) -> tuple[list[str], list[Note]]:
     """Return a distinct id for each question, and a note for the user if some ids had to include details."""
     name_counts = Counter(question.name for question in questions)
     ids = []
@@ -53,19 +55,21 @@ def name_questions(questions: Sequence[QuestionFields]) -> tuple[list[str], list
 
     n_ambiguous = sum(count for count in name_counts.values() if count > 1)
     columns = " and ".join(sorted(used_columns))
-    return ids, [f"{n_ambiguous:,} prompts share their text or id, and are told apart by {columns}."]
+    return ids, [
+        Note(f"{n_ambiguous:,} prompts share their text or id, and are told apart by {columns}.", Weight.DETAIL)
+    ]
 
 
-def merged_group_notes(group_sizes: Sequence[int]) -> list[str]:
-    """Return a warning if the group sizes suggest that equal groups with the same prompt text were merged."""
+def merged_group_notes(group_sizes: Sequence[int]) -> list[Note]:
+    """Return a caution if the group sizes suggest that equal groups with the same prompt text were merged."""
     usual_size = min(group_sizes)
     n_larger = sum(size > usual_size for size in group_sizes)
     if usual_size < 2 or n_larger == 0 or any(size % usual_size for size in group_sizes):
         return []
 
-    warning = (
-        f"Warning: {n_larger:,} of {len(group_sizes):,} visits have a multiple of the {usual_size} rollouts of the "
+    text = (
+        f"{n_larger:,} of {len(group_sizes):,} visits have a multiple of the {usual_size} rollouts of the "
         "others. If different questions share a text, they count as one prompt: log an id, and pass --columns "
         "prompt_id=NAME."
     )
-    return [warning]
+    return [Note(text, Weight.CAUTION)]

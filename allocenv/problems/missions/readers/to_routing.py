@@ -16,6 +16,7 @@ from allocenv.problems.missions.readers.travel import travel_matrix
 from allocenv.problems.missions.readers.unknown_fields import suggestion_suffix
 from allocenv.problems.missions.routing.model import Precedence, Routing, topological_order
 from allocenv.utils.errors import InputError
+from allocenv.utils.notes import Note, Weight
 
 ALL_DAY = (0.0, math.inf)
 
@@ -32,7 +33,7 @@ class RoutingMission:
     problem: Routing
     entities: tuple[MissionRecord, ...]
     tasks: tuple[MissionRecord, ...]
-    notes: tuple[str, ...]  # messages for the user about how the file was interpreted
+    notes: tuple[Note, ...]  # how the file was interpreted
     origin: float = 0.0  # the file's time that is 0 here; see `timestamps.py`
 
     @cached_property
@@ -70,7 +71,8 @@ def to_routing_mission(file: MissionFile, horizon: float | None = None, speed: f
     tasks = file.tasks
     ability, need = _skill_matrices(file, entities)
     if unused := [name for name in ("decay", "preset", "slots") if name in settings]:
-        notes.append(f"{', '.join(unused)}: not used, since all tasks are planned at once and keep their value")
+        text = f"{', '.join(unused)}: not used, since all tasks are planned at once and keep their value"
+        notes.append(Note(text, Weight.SETTING))
 
     shifts = np.array([entity["available"] or ALL_DAY for entity in entities])
     shifts[:, 1] = np.minimum(shifts[:, 1], end_of_day)

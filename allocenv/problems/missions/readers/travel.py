@@ -9,6 +9,7 @@ from allocenv.core import Array
 from allocenv.problems.missions.readers.mission import MAX_LATITUDE, MAX_LONGITUDE
 from allocenv.problems.missions.readers.records import MissionFile, MissionRecord
 from allocenv.utils.errors import InputError
+from allocenv.utils.notes import Note, Weight
 
 EARTH_RADIUS_KM = 6371.0088
 ROAD_FACTOR = 1.3  # road / great-circle distance: 1.2 to 1.4 in most countries (Ballou et al., Transp. Res. A, 2002)
@@ -23,7 +24,7 @@ MAX_LISTED_IDS = 3
 
 def travel_matrix(
     file: MissionFile, settings: Mapping[str, Any], entities: Sequence[MissionRecord]
-) -> tuple[Array, list[str]]:
+) -> tuple[Array, list[Note]]:
     """Return `Routing.travel_times`, and notes that tell the user what was assumed.
 
     Args:
@@ -38,7 +39,7 @@ def travel_matrix(
         return _from_coordinates(file, settings, [*file.tasks, *entities])
 
     unused = [name for name in ("speed", "road_factor") if name in settings]
-    notes = [f"{' and '.join(unused)}: not used, since travel_times are given"] if unused else []
+    notes = [Note(f"{' and '.join(unused)}: not used, since travel_times are given", Weight.SETTING)] if unused else []
     return _from_matrix(file, np.array(settings["travel_times"]), entities), notes
 
 
@@ -73,7 +74,7 @@ def _matrix_rows(file: MissionFile, n_rows: int) -> list[int]:
 
 def _from_coordinates(
     file: MissionFile, settings: Mapping[str, Any], records: Sequence[MissionRecord]
-) -> tuple[Array, list[str]]:
+) -> tuple[Array, list[Note]]:
     for record in records:
         if record["place"] is not None:
             raise record.error("place", record["place"], "this field only together with travel_times")
@@ -86,10 +87,11 @@ def _from_coordinates(
     is_geographic = settings.get("coordinates") == "lonlat"
     if "coordinates" not in settings and _looks_geographic(xy):
         is_geographic = True
-        notes.append(
+        text = (
             "x and y look like longitudes and latitudes and are treated as such, with distances in km; "
             'if they are not, add "coordinates": "plane" to the file'
         )
+        notes.append(Note(text, Weight.SETTING))
 
     if is_geographic:
         notes += _speed_notes(file, settings)
@@ -99,18 +101,19 @@ def _from_coordinates(
     return distances / speed, notes + _position_notes(records)
 
 
-def _speed_notes(file: MissionFile, settings: Mapping[str, Any]) -> list[str]:
+def _speed_notes(file: MissionFile, settings: Mapping[str, Any]) -> list[Note]:
     """Return a note if a geographic mission has no speed, or its speed looks hourly while times look like minutes."""
     if "speed" not in settings:
-        return ["speed: none given; assuming 1 km per unit of time"]
+        return [Note("speed: none given; assuming 1 km per unit of time", Weight.SETTING)]
 
     longest_time = max(settings.get("horizon", 0.0), *(task["work"] for task in file.tasks))
     if settings["speed"] > MAX_KM_PER_MINUTE and longest_time > MAX_HOURS:
-        return [f"speed: {settings['speed']:g} km per unit of time; if times are in minutes, 50 km/h is 0.83"]
+        text = f"speed: {settings['speed']:g} km per unit of time; if times are in minutes, 50 km/h is 0.83"
+        return [Note(text, Weight.SETTING)]
     return []
 
 
-def _position_notes(records: Sequence[MissionRecord]) -> list[str]:
+def _position_notes(records: Sequence[MissionRecord]) -> list[Note]:
     """Return a note if some, but not all, records have no position."""
     ids = [record["id"] for record in records if "x" not in record.given_fields]
     if len(ids) in (0, len(records)):
@@ -119,7 +122,7 @@ def _position_notes(records: Sequence[MissionRecord]) -> list[str]:
     listed = ", ".join(ids[:MAX_LISTED_IDS])
     if len(ids) > MAX_LISTED_IDS:
         listed += f" and {len(ids) - MAX_LISTED_IDS} more"
-    return [f"no x and y given for {listed}: assumed to be at (0, 0)"]
+    return [Note(f"no x and y given for {listed}: assumed to be at (0, 0)", Weight.SETTING)]
 
 
 def _looks_geographic(xy: Array) -> bool:

@@ -23,6 +23,7 @@ from allocenv.utils.files.io import missing_file
 from allocenv.utils.files.names import data_name, distinct_names
 from allocenv.utils.files.paths import data_file
 from allocenv.utils.hashing import fingerprint
+from allocenv.utils.notes import Note, Weight
 
 if TYPE_CHECKING:  # a reader is imported only when a file is read
     from allocenv.problems.storage.readers.registry import ReadOptions, ReadResult
@@ -40,11 +41,6 @@ GROUP_DESCRIPTIONS = {
 TRACES_PER_GROUP = 48
 
 NAMED = "named"  # the format of a built-in trace
-
-SEPARATE_SYSTEMS_CAUTION = (
-    "Caution: each of these {n_traces} traces counts as a system of its own, which starts with empty devices. If they "
-    "are pieces of one recording, join them into one file whose clock keeps rising."
-)
 
 
 def known_traces() -> dict[str, str]:
@@ -91,7 +87,7 @@ class SourceTraces(NamedTuple):
     """The traces of the entries of a source."""
 
     groups: tuple[tuple[Trace, ...], ...]  # a built-in name may stand for several traces
-    notes: tuple[str, ...] = ()  # which files were taken for one system, and which for several
+    notes: tuple[Note, ...] = ()  # how the files were read, and which were taken for one system
 
 
 @dataclass(frozen=True)
@@ -135,7 +131,7 @@ class TraceOptions:
         if len(files) == 1:
             return result
         trace = replace(result.trace, name=data_name(name))
-        return replace(result, trace=trace, note=f"{_joining_note(files)} {result.note}".strip())
+        return replace(result, trace=trace, notes=(_joining_note(files), *result.notes))
 
     def _read_files(self, paths: Sequence[str]) -> SourceTraces:
         """Return the traces in files and folders. Each gets a name that no other has."""
@@ -149,18 +145,20 @@ class TraceOptions:
             labels = [data_name(paths[0])]
 
         traces = []
+        notes = [_joining_note(files) for files in grouping.traces if len(files) > 1]
         for files, label in zip(grouping.traces, labels, strict=True):
             result = read_pieces(files, self._file_options(), self.limit)
             if result.n_skipped:
-                warn_once(_describe_skipped(result))
+                warn_once(str(_skipping_note(result)))
+                notes.append(_skipping_note(result))
+            notes += result.notes
             traces.append(replace(result.trace, name=label))
         if len(traces) > 1:
             validate_distinct(first_files, (fingerprint(trace.requests) for trace in traces))
 
-        notes = [_joining_note(files) for files in grouping.traces if len(files) > 1]
         if len(traces) > 1 and not grouping.are_simultaneous:
-            notes.append(SEPARATE_SYSTEMS_CAUTION.format(n_traces=len(traces)))
-        return SourceTraces(tuple((trace,) for trace in traces), tuple(notes))
+            notes.append(separate_systems_caution(len(traces)))
+        return SourceTraces(tuple((trace,) for trace in traces), tuple(dict.fromkeys(notes)))
 
     def _file_options(self) -> "ReadOptions":
         from allocenv.problems.storage.readers.registry import ReadOptions
@@ -184,30 +182,38 @@ class TraceOptions:
         return ReadResult(trace, format=NAMED)
 
 
-def _joining_note(files: Sequence[str]) -> str:
+def _joining_note(files: Sequence[str]) -> Note:
     names = f"{Path(files[0]).name} to {Path(files[-1]).name}"
-    return f"The {len(files)} files from {names} are joined into one trace, since their clocks follow each other."
+    text = f"The {len(files)} files from {names} are joined into one trace, since their clocks follow each other."
+    return Note(text, Weight.SETTING)
 
 
-def reading_notes(result: "ReadResult") -> list[str]:
-    """Return lines that name a file's format and what was skipped; none for a built-in trace."""
+def separate_systems_caution(n_traces: int) -> Note:
+    """Return the caution about files that are not joined, although they may belong together."""
+    text = (
+        f"each of these {n_traces} traces counts as a system of its own, which starts with empty devices. If they are "
+        "pieces of one recording, join them into one file whose clock keeps rising."
+    )
+    return Note(text, Weight.CAUTION)
+
+
+def reading_notes(result: "ReadResult") -> list[Note]:
+    """Return notes that name a file's format and what was skipped; none for a built-in trace."""
     if result.format == NAMED:
         return []
 
-    lines = [f"Read {len(result.trace):,} requests as {result.format}."]
-    if result.note:
-        lines.append(result.note)
+    notes = [Note(f"Read {len(result.trace):,} requests as {result.format}.", Weight.DETAIL), *result.notes]
     if result.n_skipped:
-        lines.append(_describe_skipped(result))
+        notes.append(_skipping_note(result))
 
     if result.n_non_requests:
         description = "lines or records that are neither reads nor writes"
         if result.format in ("blkparse", "blktrace"):
             description = "other lines or records: later steps of the same requests, flushes, discards"
-        lines.append(f"Skipped {result.n_non_requests:,} {description}.")
-    return lines
+        notes.append(Note(f"Skipped {result.n_non_requests:,} {description}.", Weight.DETAIL))
+    return notes
 
 
-def _describe_skipped(result: "ReadResult") -> str:
+def _skipping_note(result: "ReadResult") -> Note:
     noun = "line or record" if result.n_skipped == 1 else "lines or records"
-    return f"Skipped {result.n_skipped} invalid {noun}; first error: {result.first_error}"
+    return Note(f"Skipped {result.n_skipped} invalid {noun}; first error: {result.first_error}", Weight.DETAIL)

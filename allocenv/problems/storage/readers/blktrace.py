@@ -22,6 +22,7 @@ import numpy as np
 from allocenv.problems.storage.readers.files import read_blocks, read_head
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES, ErrorLog, FileContent, RawRequests, Units
 from allocenv.utils.errors import InputError
+from allocenv.utils.notes import Note, Weight
 
 UNITS = Units(offset_bytes=SECTOR_BYTES, position_name="record", offset_name="sector", size_name="bytes")
 
@@ -35,11 +36,16 @@ WRITE_FLAG = 1 << 17
 NOTIFY_FLAG = 1 << 26
 DISCARD_FLAG = 1 << 29
 
-#: The events of a request in their order, each with the note for a file in which it is the earliest.
-REQUEST_EVENTS = {
-    b"Q": "",
-    b"D": "The file has no queued requests (Q), so those issued to the device (D) are read.",
-    b"C": "The file has only completed requests (C), so their times stand for those of their arrivals.",
+#: The events of a request in their order, each with the notes for a file in which it is the earliest.
+REQUEST_EVENTS: dict[bytes, tuple[Note, ...]] = {
+    b"Q": (),
+    b"D": (Note("The file has no queued requests (Q), so those issued to the device (D) are read.", Weight.SETTING),),
+    b"C": (
+        Note(
+            "The file has only completed requests (C), so their times stand for those of their arrivals.",
+            Weight.SETTING,
+        ),
+    ),
 }
 
 _CPU_FILE = re.compile(r"(?P<device>.+)\.blktrace\.(?P<cpu>[0-9]+)(?P<compression>\.[a-z0-9]+)?")
@@ -123,8 +129,8 @@ def read_blktrace(path: str, limit: int | None, errors: ErrorLog) -> FileContent
     by_time = np.argsort(table[:, RawRequests._fields.index("time")], kind="stable")
     requests = RawRequests._make(table[by_time[:limit]].T.astype(np.int64))
 
-    merge_note = f"Merged the files of {len(files)} CPUs." if len(files) > 1 else ""
-    return FileContent(requests, UNITS, n_events - len(rows), f"{merge_note} {REQUEST_EVENTS[letter]}".strip())
+    merge_notes = [Note(f"Merged the files of {len(files)} CPUs.", Weight.SETTING)] if len(files) > 1 else []
+    return FileContent(requests, UNITS, n_events - len(rows), (*merge_notes, *REQUEST_EVENTS[letter]))
 
 
 def _next_possible_event(data: bytes, start: int, magic: bytes) -> int:

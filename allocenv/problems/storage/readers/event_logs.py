@@ -14,6 +14,7 @@ from allocenv.problems.storage.readers.blktrace import REQUEST_EVENTS, earliest_
 from allocenv.problems.storage.readers.files import read_line_blocks
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES, ErrorLog, FileContent, RawRequests, Units
 from allocenv.utils.errors import InputError
+from allocenv.utils.notes import Note, Weight
 
 
 class LinePattern(NamedTuple):
@@ -78,18 +79,19 @@ def read_blkparse(path: str, limit: int | None, errors: ErrorLog) -> FileContent
         events.append(BlkparseEvent(action, request, origin))
 
     action = earliest_event({event.action for event in events if event.request.size > 0})
-    note = REQUEST_EVENTS[action]
+    notes = REQUEST_EVENTS[action]
     requests = [event.request for event in events if event.action == action]
 
     if action == QUEUED:
         n_queued = len(requests)
         requests = _unique_queued_requests(events)
         if len(requests) < n_queued:
-            note = f"{n_queued - len(requests):,} requests forwarded by a stacked device are read once, not twice."
+            text = f"{n_queued - len(requests):,} requests forwarded by a stacked device are read once, not twice."
+            notes = (Note(text, Weight.SETTING),)
     requests = [request for request in requests if request.size > 0]  # flushes have no length
 
     n_non_requests = n_other_lines + len(events) - len(requests)
-    return FileContent(_to_arrays(requests[:limit]), BLKPARSE_UNITS, n_non_requests, note)
+    return FileContent(_to_arrays(requests[:limit]), BLKPARSE_UNITS, n_non_requests, notes)
 
 
 def _unique_queued_requests(events: Sequence[BlkparseEvent]) -> list[Request]:

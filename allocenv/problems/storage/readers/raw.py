@@ -9,6 +9,7 @@ from allocenv.core import Array, BoolArray, LongArray
 from allocenv.problems.storage.readers.files import uncompressed_name
 from allocenv.problems.storage.simulator.trace import PAGE_BYTES
 from allocenv.utils.errors import InputError
+from allocenv.utils.notes import Note
 
 SECTOR_BYTES = 512
 
@@ -70,7 +71,7 @@ class FileContent(NamedTuple):
     requests: RawRequests
     units: Units
     n_non_requests: int  # valid lines or records that are neither reads nor writes: comments, flushes, other events
-    note: str = ""  # a remark to show to the user
+    notes: tuple[Note, ...] = ()
 
 
 def guess_block_bytes(path: str) -> int:

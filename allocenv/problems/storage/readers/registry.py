@@ -25,14 +25,15 @@ from allocenv.problems.storage.readers.sampling import columns_for_file
 from allocenv.problems.storage.readers.text import MSR, SPC, read_columns, read_table
 from allocenv.problems.storage.readers.validation import (
     build_trace,
-    clock_warning,
-    sort_warning,
+    clock_cautions,
+    sort_cautions,
     validate_requests,
     validate_sector_alignment,
 )
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.files.names import data_name
+from allocenv.utils.notes import Note, Weight
 
 #: (path, the maximum number of requests or None, where to report invalid lines or records) -> the file's content
 Reader: TypeAlias = Callable[[str, int | None, ErrorLog], FileContent]
@@ -58,6 +59,8 @@ READERS: dict[str, Reader] = {
 # In these formats, a column given in sectors is easily mistaken for bytes, and one unit of time for another.
 TABULAR_FORMATS = ("columns", "iotrace", "msr", "spc", "table", "wpa", *LAYOUT_NAMES)
 
+ONLY_READS = Note("The file does not distinguish reads from writes, so all requests count as reads.", Weight.SETTING)
+
 
 class ReadOptions(NamedTuple):
     """How to read a trace file. `read_requests` describes the options."""
@@ -77,7 +80,7 @@ class TraceFile(NamedTuple):
     format: str
     errors: ErrorLog
     n_non_requests: int
-    note: str
+    notes: tuple[Note, ...]
 
     @property
     def start_ns(self) -> int:
@@ -94,7 +97,7 @@ class ReadResult:
     n_skipped: int = 0  # the invalid lines or records skipped because of `skip_bad`
     first_error: str = ""  # the message for the first of them
     n_non_requests: int = 0  # valid lines or records that are neither reads nor writes
-    note: str = ""  # a remark to show to the user
+    notes: tuple[Note, ...] = ()  # what was joined or assumed
 
 
 def read_trace(path: str | os.PathLike[str], format: str | None = None, **options: Any) -> Trace:
@@ -141,12 +144,12 @@ def read_pieces(paths: Sequence[str], options: ReadOptions, max_requests: int | 
     requests, units = (first.requests, first.units) if len(files) == 1 else (_joined(files), Units())
     trace = build_trace(first.path, requests, units, name=data_name(first.path))
 
-    notes = list(dict.fromkeys(file.note for file in files))
+    notes = list(dict.fromkeys(note for file in files for note in file.notes))
     if first.format in TABULAR_FORMATS:
         validate_sector_alignment(first.path, requests, units)
-        notes.append(clock_warning(trace))
+        notes += clock_cautions(trace)
     if requests.is_write is None:
-        notes.append("The file does not distinguish reads from writes, so all requests count as reads.")
+        notes.append(ONLY_READS)
 
     return ReadResult(
         trace=trace,
@@ -154,7 +157,7 @@ def read_pieces(paths: Sequence[str], options: ReadOptions, max_requests: int | 
         n_skipped=sum(file.errors.n_skipped for file in files),
         first_error=next((str(file.errors.first_error) for file in files if file.errors.first_error), ""),
         n_non_requests=sum(file.n_non_requests for file in files),
-        note=" ".join(filter(None, notes)),
+        notes=tuple(notes),
     )
 
 
@@ -167,7 +170,7 @@ def read_file(path: str, options: ReadOptions, max_requests: int | None) -> Trac
 
     path = files_of_recording(path)[0]
     validate_single_trace(path)
-    format, reader, header_note = _choose_reader(path, options.format, options.columns)
+    format, reader, header_notes = _choose_reader(path, options.format, options.columns)
 
     errors = ErrorLog(options.skip_bad)
     content = reader(path, max_requests, errors)
@@ -175,9 +178,8 @@ def read_file(path: str, options: ReadOptions, max_requests: int | None) -> Trac
     if len(requests.position) == 0:
         raise errors.first_error or InputError(path, "requests", 0, "at least one read or write")
 
-    notes = (header_note, content.note, sort_warning(content.requests) if options.sort else "")
-    note = " ".join(filter(None, notes))
-    return TraceFile(path, requests, content.units, format, errors, content.n_non_requests, note)
+    notes = (*header_notes, *content.notes, *(sort_cautions(content.requests) if options.sort else ()))
+    return TraceFile(path, requests, content.units, format, errors, content.n_non_requests, notes)
 
 
 def _joined(files: Sequence[TraceFile]) -> RawRequests:
@@ -193,18 +195,19 @@ def _joined(files: Sequence[TraceFile]) -> RawRequests:
     return RawRequests.concatenate(parts)
 
 
-def _choose_reader(path: str, format: str | None, columns: str | None) -> tuple[str, Reader, str]:
+def _choose_reader(path: str, format: str | None, columns: str | None) -> tuple[str, Reader, list[Note]]:
     """Return the name of the file's format, its reader, and a note if the columns were taken from its header."""
-    note = ""
+    notes = []
     if not format and columns is None:
         format = detect_format(path)
         if format == "columns":
             columns = guess_columns(path).description
-            note = f"Columns taken from the header: {columns}. For other units, use --columns."
+            text = f"Columns taken from the header: {columns}. For other units, use --columns."
+            notes.append(Note(text, Weight.SETTING))
 
     if columns is not None:
-        columns, repeat_note = without_repeated_rows(path, columns)
-        return "columns", partial(read_columns, columns_for_file(path, columns)), f"{note} {repeat_note}".strip()
+        columns, repeat_notes = without_repeated_rows(path, columns)
+        return "columns", partial(read_columns, columns_for_file(path, columns)), notes + repeat_notes
     if format is None or format not in READERS:
         raise InputError(path, "format", format, f"one of {', '.join(READERS)}")
-    return format, READERS[format], note
+    return format, READERS[format], notes

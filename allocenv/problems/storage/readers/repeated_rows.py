@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from allocenv.problems.storage.readers.columns import SKIPPED, parse_columns
 from allocenv.problems.storage.readers.sampling import read_sample
 from allocenv.utils.display.shell import command_line
+from allocenv.utils.notes import Note, Weight
 
 # The names of events, as in blkparse's `D` and the kernel's `block:block_rq_issue:`
 ISSUE_EVENT = re.compile(r"d|(.*_)?(issued?|dispatch(ed)?|submit(ted)?|start(ed)?|begin):?", re.IGNORECASE)
@@ -21,15 +22,15 @@ MIN_REQUESTS = 5
 MIN_REPEATED_FRACTION = 0.75
 
 
-def without_repeated_rows(path: str, description: str) -> tuple[str, str]:
-    """Return a column description that counts each request once, and a note about it; empty if nothing repeats.
+def without_repeated_rows(path: str, description: str) -> tuple[str, list[Note]]:
+    """Return a column description that counts each request once, and a note if anything repeats.
 
     If a skipped column tells issued from completed requests, it becomes `only:ISSUED`. If its values are unknown, the
-    description stays as it is, and the note is a warning.
+    description stays as it is, and the note is a caution.
     """
     roles = parse_columns(description).roles
     if "only" in roles:
-        return description, ""
+        return description, []
 
     offset_column = roles.index("offset")
     rows = read_sample(path, [offset_column, roles.index("size")]).rows
@@ -43,15 +44,17 @@ def without_repeated_rows(path: str, description: str) -> tuple[str, str]:
         issue_event = next(filter(ISSUE_EVENT.fullmatch, events), None)
         if issue_event is not None and any(map(COMPLETION_EVENT.fullmatch, events)):
             filtered = _with_filter(description, column, issue_event)
-            return filtered, f"Requests are logged when issued and when completed, so each is counted once: {filtered}."
+            text = f"Requests are logged when issued and when completed, so each is counted once: {filtered}."
+            return filtered, [Note(text, Weight.SETTING)]
 
         if len(events) <= MAX_EVENT_KINDS and _tells_repeats_apart(rows, column, offset_column):
             filtered = _with_filter(description, column, events[0])
-            return description, (
-                f"Most requests appear with several values of column {column + 1} ({', '.join(events)}). If these are "
+            text = (
+                f"most requests appear with several values of column {column + 1} ({', '.join(events)}). If these are "
                 f"events of one request, count it once: --columns {command_line(filtered)}"
             )
-    return description, ""
+            return description, [Note(text, Weight.CAUTION)]
+    return description, []
 
 
 def _tells_repeats_apart(rows: Sequence[Sequence[str]], column: int, offset_column: int) -> bool:

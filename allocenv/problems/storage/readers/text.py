@@ -36,6 +36,7 @@ from allocenv.problems.storage.readers.parsing import (
 )
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES, ErrorLog, FileContent, RawRequests, guess_block_bytes
 from allocenv.utils.errors import InputError, UserError
+from allocenv.utils.notes import Note, Weight
 
 # The row of the parser's `values` array that holds each role
 OUTPUT_ROWS = {"time": 0, "offset": 1, "size": 2, "op": 3, "volume": 4}
@@ -123,13 +124,14 @@ def read_columns(columns: TraceColumns, path: str, limit: int | None, errors: Er
             break
 
     requests = RawRequests.concatenate(chunks)
-    note = ""
+    notes = []
     if columns.is_time_of_day and requests.time is not None:
         days = _day_numbers(requests.time)
         requests = requests._replace(time=requests.time + days * DAY_NS)
         if days.any():
-            note = f"The times have no date and pass midnight, so they are read as {days.max() + 1} consecutive days."
-    return FileContent(requests, columns.units, total_non_requests, note)
+            text = f"The times have no date and pass midnight, so they are read as {days.max() + 1} consecutive days."
+        notes.append(Note(text, Weight.SETTING))
+    return FileContent(requests, columns.units, total_non_requests, tuple(notes))
 
 
 def _day_numbers(time_of_day: LongArray) -> LongArray:

@@ -11,6 +11,7 @@ from allocenv.problems.storage.readers.raw import SECTOR_BYTES, ErrorLog, RawReq
 from allocenv.problems.storage.readers.time_order import could_be_clock, starts_over
 from allocenv.problems.storage.simulator.trace import MAX_INT64, PAGE_BYTES, Trace
 from allocenv.utils.errors import InputError, UserError
+from allocenv.utils.notes import Note, Weight
 
 MAX_REQUEST_BYTES = 1 << 30  # no block layer accepts more in one request, so a larger size is corrupt
 MAX_TIME_DISTANCE_NS = 10 * 365 * 86_400 * 10**9  # ten years; a time further from the trace's median is corrupt
@@ -108,28 +109,32 @@ def validate_sector_alignment(path: str, requests: RawRequests, units: Units) ->
     raise InputError(path, f"{field} of most requests", int(value), expected)
 
 
-def sort_warning(unsorted: RawRequests) -> str:
-    """Return a warning if sorting these requests mixes parts of the file that may not be simultaneous, else ""."""
+def sort_cautions(unsorted: RawRequests) -> list[Note]:
+    """Return a caution if sorting these requests mixes parts of the file that may not be simultaneous."""
     if unsorted.time is None or not starts_over(unsorted.time):
-        return ""
-    return (
-        "Warning: the times start over within the file, and sorting has interleaved its parts. That is right if they "
-        "were recorded at the same time. If the clock has wrapped or restarted, split the file there instead."
+        return []
+
+    text = (
+        "the times start over within the file, and sorting has interleaved its parts. That is right if they were "
+        "recorded at the same time. If the clock has wrapped or restarted, split the file there instead."
     )
+    return [Note(text, Weight.CAUTION)]
 
 
-def clock_warning(trace: Trace) -> str:
-    """Return a warning if the rate of requests suggests that the times were read in the wrong unit, else ""."""
+def clock_cautions(trace: Trace) -> list[Note]:
+    """Return a caution if the rate of requests suggests that the times were read in the wrong unit."""
     if not trace.timed or len(trace) < MIN_REQUESTS_FOR_RATE:
-        return ""
+        return []
 
     seconds = float(trace.requests.time[-1] - trace.requests.time[0]) / 1e9
     if MIN_PLAUSIBLE_RATE * seconds <= len(trace) <= MAX_PLAUSIBLE_RATE * seconds:
-        return ""
-    return (
-        f"Warning: {len(trace):,} requests in {seconds:.3g} s is unusual for a device. "
+        return []
+
+    text = (
+        f"{len(trace):,} requests in {seconds:.3g} s is unusual for a device. "
         "If the times have another unit, name it in --columns, such as time:ms or time:us."
     )
+    return [Note(text, Weight.CAUTION)]
 
 
 def build_trace(path: str, requests: RawRequests, units: Units, name: str) -> Trace:

@@ -20,6 +20,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.problems.vm.cluster.placement_rules import Overload, PlacementRule
 from allocenv.problems.vm.cluster.workload import PodSize, Workload, amount_of, typical_sizes
+from allocenv.utils.notes import Note
 
 INT_MAX = 2**31 - 1
 MAX_VARIANTS = 512
@@ -140,7 +141,7 @@ class Cluster:
     budget_limits: Mapping[str, int] = field(default_factory=dict)  # budget -> how many VMs may move at once
     waiting: tuple[Waiting, ...] = ()
     with_placeholders: "Cluster | None" = None  # the same cluster with its waiting VMs on placeholders: `pending.py`
-    notes: tuple[str, ...] = ()  # messages for the operator
+    notes: tuple[Note, ...] = ()  # what its reader has left out or assumed
     disks: Mapping[str, int] = field(default_factory=dict)  # VM id -> GiB of disks that a migration may have to copy
     preferences: tuple[PlacementRule, ...] = ()  # a plan may break these, but must say so
     price: Array = field(default_factory=lambda: np.zeros(0))  # [N] per hour; empty if unknown

@@ -18,6 +18,7 @@ from allocenv.problems.vm.cluster.placement_rules import Overload, PlacementRule
 from allocenv.problems.vm.cluster.text import resolve_machine_names
 from allocenv.problems.vm.cluster.units import MEASURED_CPU
 from allocenv.problems.vm.readers.overcommit import exclude_small_hosts, millicores_of, raise_overloaded_capacity
+from allocenv.utils.notes import Note, Weight
 
 MEMORY_RESERVE = 0.05  # fraction of host memory reserved for the operating system and hypervisor
 CPU_TARGET = 0.8  # fraction of host CPU that plans may fill; a drain lifts this limit in its cluster
@@ -92,7 +93,7 @@ def build_from_hosts(
         pms, vms = _with_cpu_loads(pms, vms, cpu_loads)
         overloads += [load.overload for load in cpu_loads.values() if load.overload]
         target = 1 if drained_hosts else CPU_TARGET
-        notes.append(f"No host is filled beyond {target:.0%} of its CPU, as the file measures it.")
+        notes.append(Note(f"No host is filled beyond {target:.0%} of its CPU, as the file measures it.", Weight.DETAIL))
 
     host_millicores = {host.name: host.millicores for host in hosts}
     snapshot = build_cluster(source, pms, exclude_small_hosts(vms, host_millicores), groups)
@@ -160,7 +161,7 @@ def _infer_ratios(
     groups: Sequence[Group],
     known_ratios: Mapping[str, float],
     drained_hosts: Collection[str],
-) -> tuple[dict[str, float], str]:
+) -> tuple[dict[str, float], Note]:
     """Return each cluster's vCPUs per core, and a note for the operator."""
     ratios = {}
     has_urgent_moves = bool(drained_hosts)
@@ -172,7 +173,8 @@ def _infer_ratios(
 
     basis = "the fullest host and urgent moves" if has_urgent_moves else "the fullest host"
     ratio_list = ", ".join(f"{ratio:.3g} in {name}" for name, ratio in ratios.items())
-    return ratios, f"Maximum vCPUs per core, inferred from {basis} (see --overcommit): {ratio_list}."
+    text = f"Maximum vCPUs per core, inferred from {basis} (see --overcommit): {ratio_list}."
+    return ratios, Note(text, Weight.DETAIL)
 
 
 def _largest_repair_size(host: Host, guests: Sequence[VM], groups: Sequence[Group]) -> int:

@@ -46,6 +46,7 @@ from allocenv.problems.vm.readers.overcommit import (
     raise_overloaded_capacity,
 )
 from allocenv.problems.vm.readers.pinning import SHUT_OFF, ignored_pin_reasons
+from allocenv.utils.notes import Note, Weight
 
 LIVE_STATUSES = ("ACTIVE", "PAUSED")  # statuses that allow live migration
 PENDING_STATUSES = ("BUILD", "ERROR")  # other servers without a host are deleted or shelved
@@ -334,26 +335,30 @@ def _assumptions(hosts: Mapping[str, Hypervisor], overcommit: float | None) -> l
     return assumptions
 
 
-def _notes(servers: _ServerInventory, has_aggregates: bool) -> list[str]:
+def _notes(servers: _ServerInventory, has_aggregates: bool) -> list[Note]:
     notes = []
     if servers.unknown_hosts:
         hosts = short_list(sorted(set(servers.unknown_hosts)))
         n_servers = len(servers.unknown_hosts)
-        notes.append(f"Servers on hosts that are not in hypervisors.json ({hosts}) are left out: {n_servers}.")
+        text = f"Servers on hosts that are not in hypervisors.json ({hosts}) are left out: {n_servers}."
+        notes.append(Note(text, Weight.SETTING))
 
     if not has_aggregates:
-        notes.append(
+        text = (
             "Host aggregates are not known: targets may be reserved for other servers, such as those that need GPUs. "
             f"Add {AGGREGATES_FILE}: {COMMANDS[AGGREGATES_FILE]}"
         )
+        notes.append(Note(text, Weight.DETAIL))
 
     if servers.local_disks:
-        notes.append("Moves that may copy a disk say so. The lists do not show whether the targets have disk space.")
+        text = "Moves that may copy a disk say so. The lists do not show whether the targets have disk space."
+        notes.append(Note(text, Weight.DETAIL))
 
     failed_names = [entry.vm.id.rpartition(" (")[0] for entry in servers.pending if not entry.retried]
     if failed_names:
-        notes.append(
+        text = (
             f"Nova does not retry servers in status ERROR without a host: {short_list(failed_names)}. "
             "--objective pending makes room to recreate them."
         )
+        notes.append(Note(text, Weight.DETAIL))
     return notes

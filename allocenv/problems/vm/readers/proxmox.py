@@ -33,6 +33,7 @@ from allocenv.problems.vm.readers.overcommit import migration_cost
 from allocenv.problems.vm.readers.parsing import read_json
 from allocenv.problems.vm.readers.pinning import CONTAINER, ignored_pin_reasons
 from allocenv.utils.errors import InputError
+from allocenv.utils.notes import Note, Weight
 
 RESOURCES_FILE = "resources.json"
 RULES_FILE = "rules.json"
@@ -124,7 +125,7 @@ def _cpu_usage(resource: Field) -> float | None:
     return None if usage is None else usage.real(0, MAX_CPU_USAGE)
 
 
-def _notes(resources: Sequence[Field], n_stopped: int) -> list[str]:
+def _notes(resources: Sequence[Field], n_stopped: int) -> list[Note]:
     local_storages = set()
     for storage in _of_type(resources, "storage"):
         if not storage.count("shared") and re.search("images|rootdir", storage.text("content")):
@@ -133,9 +134,10 @@ def _notes(resources: Sequence[Field], n_stopped: int) -> list[str]:
     notes = []
     if local_storages:
         names = ", ".join(sorted(local_storages)[:5])
-        notes.append(f"Disks on storage that is not shared ({names}) are copied on migration.")
+        notes.append(Note(f"Disks on storage that is not shared ({names}) are copied on migration.", Weight.DETAIL))
     if n_stopped:
-        notes.append(f"Stopped guests and templates ({n_stopped}) are not planned for: their nodes still hold them.")
+        text = f"Stopped guests and templates ({n_stopped}) are not planned for: their nodes still hold them."
+        notes.append(Note(text, Weight.DETAIL))
     return notes
 
 

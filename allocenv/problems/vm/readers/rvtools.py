@@ -30,6 +30,7 @@ from allocenv.problems.vm.readers.rvtools_sheets import (
     parse_percentage,
     read_sheets,
 )
+from allocenv.utils.notes import Note, Weight
 
 RULE_KINDS_COLUMN = "Cluster rule(s)"
 RULE_NAMES_COLUMN = "Cluster rule name(s)"
@@ -101,19 +102,21 @@ def read_rvtools(path: str | Path, overcommit: Overcommit = None, drain: Collect
     return replace(cluster, notes=(*notes, *cluster.notes), hard_rules=tuple(affinities))
 
 
-def _notes(running_rows: Sequence[CsvRow], orphan_rows: Sequence[CsvRow], has_datastores: bool) -> list[str]:
+def _notes(running_rows: Sequence[CsvRow], orphan_rows: Sequence[CsvRow], has_datastores: bool) -> list[Note]:
     has_rules = running_rows and running_rows[0].value.keys() >= {RULE_KINDS_COLUMN, RULE_NAMES_COLUMN}
     unknown_rules = "DRS VM-Host rules" if has_rules else "DRS rules"
-    notes = [
+    text = (
         f"{unknown_rules}, reservations, HA admission control, networks and PCI devices are not planned for: "
         "vCenter checks them."
-    ]
+    )
+    notes = [Note(text, Weight.DETAIL)]
 
     if not has_datastores:
-        notes.append("Without the vDatastore sheet, it is not known which hosts can access a VM's disks.")
+        text = "Without the vDatastore sheet, it is not known which hosts can access a VM's disks."
+        notes.append(Note(text, Weight.DETAIL))
     if orphan_rows:
         names = short_list([row.name("VM") for row in orphan_rows])
-        notes.append(f"VMs whose hosts are not in vHost are left out: {names}.")
+        notes.append(Note(f"VMs whose hosts are not in vHost are left out: {names}.", Weight.SETTING))
     return notes
 
 

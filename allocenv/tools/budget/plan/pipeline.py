@@ -42,7 +42,7 @@ class BudgetPlan:
         Args:
             console: the `rich` console to print to.
         """
-        print_lines(console, report.reading_notes(self.history))
+        print_lines(console, self.history.notes)
 
         title = report.summary_title(self.source.name, self.history, self.options)
         console.print(report.summary_table(self.planned, title))
@@ -93,7 +93,7 @@ def _write_files(log: Path, history: RolloutHistory, options: PlanOptions, plan:
     settings = {
         "history": str(log),
         "rewards": report.describe_rewards(history),
-        "notes": report.reading_notes(history),
+        "notes": list(map(str, history.notes)),
         **asdict(options),
     }
     contents: dict[Path, str | bytes] = {

@@ -6,7 +6,6 @@ import numpy as np
 from rich.table import Table
 
 from allocenv.core import BoolArray
-from allocenv.problems.budget.readers.filters import FILTER_WARNING
 from allocenv.problems.budget.readers.history import RolloutHistory
 from allocenv.problems.budget.reward import GRPO_GROUP
 from allocenv.tools.budget.plan.planner import (
@@ -22,11 +21,6 @@ from allocenv.utils.errors import one_line
 RATE_BIN_EDGES = (0.0, 0.05, 0.1, 0.25, 0.5, 0.75, 0.9, 0.95, 1.0)
 MAX_LISTED_PROMPTS = 5
 MAX_ID_LENGTH = 60  # characters
-
-
-def reading_notes(history: RolloutHistory) -> list[str]:
-    """Return how the log was read, and a caution if it is no fair sample."""
-    return [*history.notes, *([f"Caution: {FILTER_WARNING}"] if history.seems_filtered else [])]
 
 
 def summary_title(log_name: str, history: RolloutHistory, options: PlanOptions) -> str:

@@ -12,6 +12,7 @@ from allocenv.problems.storage.simulator.trace import PAGE_BYTES
 from allocenv.tools.storage.fit.fitting import Fit, Prediction, TooFewJobs, fit_device
 from allocenv.utils.display.console import report_console
 from allocenv.utils.errors import UserError, one_line
+from allocenv.utils.notes import Note, Weight
 
 MAX_MEAN_ERROR = 0.3  # a fit with a larger relative error is only written with --force
 MAX_JOB_NAME_LENGTH = 40  # characters
@@ -139,6 +140,7 @@ def _print_summary(console: Console, fit: Fit) -> None:
     console.print(f"Largest error: mean {fit.max_mean_error:.1%}, p99 {fit.max_p99_error:.1%}.", soft_wrap=True)
 
     if not all(prediction.measurement.is_direct for prediction in fit.predictions):
-        console.print("Caution: without direct=1, the page cache may have served some I/O. Measure again with it.")
+        text = "without direct=1, the page cache may have served some I/O. Measure again with it."
+        console.print(str(Note(text, Weight.CAUTION)))
     if fit.skipped_jobs:
         console.print(f"Left out: {one_line(', '.join(fit.skipped_jobs), 1000)}.", soft_wrap=True, markup=False)

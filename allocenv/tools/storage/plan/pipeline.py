@@ -21,6 +21,7 @@ from allocenv.utils.display.spelling import parse_names
 from allocenv.utils.errors import UserError
 from allocenv.utils.files.io import write_atomically
 from allocenv.utils.files.ownership import OutputFiles
+from allocenv.utils.notes import Note
 from allocenv.utils.options import comma_separated, validate_range
 
 PLAN_FILES = OutputFiles("plan.json", '"allocenv_advice"')
@@ -31,7 +32,7 @@ class StoragePlan:
     """The recommended cache settings for a trace. Its `str()` is the report of `allocenv plan storage`."""
 
     planned: Plan  # the trace, the devices, and the advice on each stack
-    notes: tuple[str, ...]  # how the file was read
+    notes: tuple[Note, ...]  # how the file was read
     files: tuple[Path, ...]  # the files that were written
 
     @property

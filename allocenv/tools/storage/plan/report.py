@@ -15,6 +15,7 @@ from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.tools.storage.plan.planner import TIE_TOLERANCE, Advice
 from allocenv.tools.storage.plan.stacks import admission_rule, format_size, setting_label
 from allocenv.utils.display.console import summary_table
+from allocenv.utils.notes import Note, Weight
 
 FORMAT_VERSION = 3  # of plan.json
 
@@ -43,6 +44,13 @@ class Plan:
         """The capacity as a fraction of the touched data; None if the user gave it in bytes."""
         capacity = self.system.shares[CACHE]
         return capacity if capacity <= 1 else None
+
+
+DELAYED_WRITES = Note(
+    "with write-back and writecache, new data is stored only on the cache device for a while. If it fails, that data "
+    "is lost: mirror it, or use write-through.",
+    Weight.CAUTION,
+)
 
 
 def exceeded_limits(plan: Plan) -> list[str]:
@@ -127,7 +135,7 @@ def print_plan(console: Console, plan: Plan) -> None:
     if plan.advice:
         console.print(_describe_assumptions(plan), highlight=False)
         for sentence in exceeded_limits(plan):
-            console.print(f"Caution: {sentence}", highlight=False)
+            console.print(str(Note(sentence, Weight.CAUTION)), highlight=False)
 
         if plan.is_reliable:
             _print_best_settings(console, plan)
@@ -202,11 +210,7 @@ def _print_best_settings(console: Console, plan: Plan) -> None:
         _print_stack(console, advice, slow_name=plan.system.devices[BACKING].name)
 
     if any(map(_delays_writes, plan.advice.values())):
-        console.print(
-            "\nCaution: with write-back and writecache, new data is stored only on the cache device for a while. If it "
-            "fails, that data is lost: mirror it, or use write-through.",
-            highlight=False,
-        )
+        console.print(f"\n{DELAYED_WRITES}", highlight=False)
 
 
 def _print_stack(console: Console, advice: Advice, slow_name: str) -> None:
@@ -232,7 +236,7 @@ def _print_stack(console: Console, advice: Advice, slow_name: str) -> None:
     for command in advice.commands:
         console.print(f"  {command}", soft_wrap=True, highlight=False)
     for caution in _cautions(advice, slow_name):
-        console.print(f"  Caution: {caution}", highlight=False)
+        console.print(f"  {Note(caution, Weight.CAUTION)}", highlight=False)
 
 
 def _headline(advice: Advice) -> str:

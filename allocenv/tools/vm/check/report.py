@@ -7,7 +7,6 @@ from pathlib import Path
 
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.text import vm_noun
-from allocenv.problems.vm.readers.kubernetes.reader import TERMINATING_NOTE
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.problems.vm.reward.objective import Objective
 from allocenv.tools.vm.check.replay import NOT_NEEDED, MoveCheck, check_plan, vm_locations
@@ -18,6 +17,7 @@ from allocenv.tools.vm.plan.document import Plan
 from allocenv.tools.vm.search.scenarios import avoid_machines, request_room
 from allocenv.utils.display.console import written_lines
 from allocenv.utils.errors import ArgumentError, InputError
+from allocenv.utils.notes import Weight, with_weight
 from allocenv.utils.options import repeated_option
 
 REPLANNING_SECONDS = 5.0  # for the moves of VMs that the plan leaves on machines to drain
@@ -82,10 +82,10 @@ def check_vm(
     checks = _mark_unneeded(checks, remainder)
     stranded_vms = remainder.drain or _remaining_on_emptied(document, remainder, snapshot)
     remark_lines = _remarks(remainder, checks, stranded_vms)
-    terminating_notes = [note for note in snapshot.notes if note.startswith(TERMINATING_NOTE)]
+    objections = with_weight(snapshot.notes, Weight.OBJECTION)  # such as pods that are still terminating
 
     lines = [*violation_lines(remainder), *_move_lines(checks)]
-    lines += [_summary(document, remainder, checks, snapshot), *remark_lines, *terminating_notes]
+    lines += [_summary(document, remainder, checks, snapshot), *remark_lines, *map(str, objections)]
 
     if out is not None:
         if any(remainder.drain.values()):  # VMs are left on machines to drain
@@ -96,7 +96,7 @@ def check_vm(
 
     lacks_room = bool(document.room) and remainder.n_placed < len(remainder.pending)
     has_lost_gang = any(entry.gang and entry.pm is None for entry in remainder.pending)
-    is_complete = not (lacks_room or has_lost_gang or any(stranded_vms.values()) or terminating_notes)
+    is_complete = not (lacks_room or has_lost_gang or any(stranded_vms.values()) or objections)
     return CheckReport(checks, remainder, is_complete, lines)
 
 

@@ -38,8 +38,9 @@ def violation_lines(plan: Plan) -> list[str]:
 
 def snapshot_lines(cluster: Cluster) -> list[str]:
     """Return the lines above every plan: how many VMs may not move, by reason, and what the file does not show."""
+    notes = [str(note) for note in cluster.notes]
     if not cluster.pin_reasons:
-        return list(cluster.notes)
+        return notes
 
     n_movable = cluster.n_vms - len(cluster.pin_reasons)
     heading = f"{n_movable} of {cluster.n_vms} {vm_noun(cluster)}s may move:"
@@ -47,8 +48,8 @@ def snapshot_lines(cluster: Cluster) -> list[str]:
     reasons = [_describe_pinned(reason, count) for reason, count in counts.most_common()]
 
     if len(reasons) == 1:
-        return [f"{heading} {reasons[0]}", *cluster.notes]
-    return [heading, *(f"  {reason}" for reason in reasons), *cluster.notes]
+        return [f"{heading} {reasons[0]}", *notes]
+    return [heading, *(f"  {reason}" for reason in reasons), *notes]
 
 
 def closing_advice(plan: Plan, snapshot: Cluster, planned_cluster: Cluster) -> Iterator[str]:

@@ -12,6 +12,7 @@ from allocenv.problems.vm.cluster.units import UNITS, amount_text, in_mib
 from allocenv.problems.vm.pending import PLACEHOLDER_PREFIX
 from allocenv.problems.vm.reward.objective import ChunkTerm, Objective, placeholder_resource
 from allocenv.utils.errors import UserError, one_line
+from allocenv.utils.notes import Note, Weight
 
 _TOO_LARGE = "no machine that may run it would be large enough, even without its VMs"
 
@@ -116,7 +117,8 @@ def request_room(snapshot: Cluster, sizes: Sequence[str]) -> Cluster:
     notes = snapshot.notes
     n_competing = sum(not entry.reason for entry in snapshot.waiting)
     if n_competing:
-        notes += (f"Pending VMs or pods ({n_competing}) may take the room first: --objective pending plans for them.",)
+        text = f"Pending VMs or pods ({n_competing}) may take the room first: --objective pending plans for them."
+        notes += (Note(text, Weight.SETTING),)
 
     return replace(snapshot, waiting=(*waiting, *snapshot.waiting), with_placeholders=with_placeholders, notes=notes)
 

@@ -1,6 +1,7 @@
 """A log must be a fair sample: each generation counts once, a filter is noticed, and a prompt keeps its half."""
 
 import json
+from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -8,8 +9,11 @@ import pytest
 import allocenv
 from allocenv.evaluation.analysis.recommendation import recommend
 from allocenv.problems.budget.instances.recorded import load_log
+from allocenv.problems.budget.readers.filters import FILTERED_LOG
 from allocenv.problems.budget.readers.history import read_history
 from allocenv.problems.budget.spec import SPEC
+from allocenv.utils.notes import Weight, with_weight
+from tests.support.notes import words
 from tests.support.own_inputs import write
 
 
@@ -46,7 +50,7 @@ def test_a_generation_at_several_steps_counts_once():
 
     assert history.step.tolist() == [0, 0, 4, 4, 8, 8]
     assert (history.rollouts.sum(), history.n_unscored) == (24, 6)
-    assert history.notes == ("9 of the log's 12 steps repeat the rollouts of the step before, and are left out.",)
+    assert words(history.notes).startswith("9 of the log's 12 steps repeat")
 
 
 @pytest.mark.parametrize("rates", [(0.5, 0.9), (0.0, 1.0)], ids=["by chance", "always wrong or right"])
@@ -71,14 +75,14 @@ def test_new_rollouts_with_the_same_outcomes_all_count(rates):
     ],
 )
 def test_a_log_without_uniform_groups_seems_filtered(counts, group_size, seems_filtered):
-    assert read_history(write_counts(counts, group_size)).seems_filtered == seems_filtered
+    assert (FILTERED_LOG in read_history(write_counts(counts, group_size)).notes) == seems_filtered
 
 
 @pytest.mark.slow
 def test_plan_and_train_warn_of_a_filtered_log():
     log = write_filtered_log()
 
-    assert "Caution: the log seems to be filtered" in str(allocenv.plan("budget", log))
+    assert str(FILTERED_LOG) in str(allocenv.plan("budget", log))
     assert "filtered" in SPEC.training_advice(allocenv.make_problem("budget", source=log), "two_stage", 1.0)
 
 
@@ -88,9 +92,10 @@ def test_a_filtered_log_gets_a_caution_and_no_advice():
         "budget", instances=write_filtered_log(), against="naive,heuristic", limit=2, progress=False
     )
 
-    assert "Caution: the log seems to be filtered" in str(results)
-    assert results.data_fault == "the log seems to be filtered"
-    assert recommend(results).reason == results.data_fault
+    assert str(FILTERED_LOG) in str(results)
+    assert with_weight(results.notes, Weight.OBJECTION) == [FILTERED_LOG]
+    assert recommend(results).reason
+    assert not recommend(replace(results, notes=())).reason
 
 
 @pytest.mark.parametrize("was_named", [True, False])

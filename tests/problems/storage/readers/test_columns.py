@@ -7,6 +7,7 @@ import pytest
 
 from allocenv.problems.storage.readers import read_requests
 from allocenv.utils.errors import InputError
+from tests.support.notes import words
 
 SECOND_NS = 10**9
 PAGE_BYTES = 4096
@@ -214,7 +215,7 @@ def test_an_unambiguous_header_is_enough(header, row, write_file):
     assert requests.time.tolist() == [index * SECOND_NS for index in range(60)]
     assert page_addresses(requests) == [scattered_page(index) for index in range(60)]
     assert requests.is_write.tolist() == [False, True] * 30
-    assert "Columns taken from the header: " in result.note
+    assert "Columns taken from the header: " in words(result.notes)
 
 
 def test_the_suggested_columns_include_their_units(write_file):

@@ -9,6 +9,7 @@ from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.readers.blktrace import EVENT_LAYOUT, MAGIC
 from allocenv.problems.storage.readers.registry import read_requests
 from allocenv.utils.hashing import fingerprint
+from tests.support.notes import words
 
 N_REQUESTS = 300
 QUEUED_READ = 1 | 1 << 16
@@ -37,7 +38,7 @@ def test_the_file_of_any_cpu_stands_for_the_whole_recording(named_cpu, tmp_path)
     assert fingerprint(merged.trace.requests) == fingerprint(
         read_requests(tmp_path / "whole.blktrace.0").trace.requests
     )
-    assert merged.note == "Merged the files of 3 CPUs."
+    assert words(merged.notes) == "Merged the files of 3 CPUs."
 
 
 def test_a_folder_has_one_trace_for_each_device(tmp_path):

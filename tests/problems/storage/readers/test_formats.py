@@ -8,6 +8,7 @@ import pytest
 from allocenv.problems.storage.instances.sources import TraceOptions, find_trace, reading_notes
 from allocenv.problems.storage.readers import detect_format, read_requests, read_trace
 from allocenv.tools.storage.trace_statistics import statistics
+from tests.support.notes import words
 
 # From blktrace_api.h
 BLKTRACE_MAGIC = 0x65617407
@@ -132,7 +133,7 @@ def test_an_empty_flush_is_not_a_request(write_file):
 
     assert len(result.trace) == 2
     assert result.n_non_requests == 1
-    assert result.note == ""
+    assert result.notes == ()
 
 
 def test_issue_events_are_used_if_there_are_no_queue_events(write_file):
@@ -141,7 +142,7 @@ def test_issue_events_are_used_if_there_are_no_queue_events(write_file):
     result = read_requests(path)
 
     assert len(result.trace) == 2
-    assert "issued to the device" in result.note
+    assert "issued to the device" in words(result.notes)
 
 
 def test_completions_are_used_if_there_is_nothing_else(write_file):
@@ -150,7 +151,7 @@ def test_completions_are_used_if_there_is_nothing_else(write_file):
     result = read_requests(write_file(blkparse_line("C", "R", 1) + completed_flush + blkparse_line("C", "WS", 3)))
 
     assert result.trace.requests.is_write.tolist() == [False, True]
-    assert "only completed requests" in result.note
+    assert "only completed requests" in words(result.notes)
 
 
 @pytest.mark.parametrize(("actions", "note"), [([ISSUE_READ, ISSUE_READ + 1], "(D)"), ([ISSUE_READ + 1], "(C)")])
@@ -161,7 +162,7 @@ def test_a_binary_trace_falls_back_to_later_events_too(actions, note, tmp_path):
     result = read_requests(path)
 
     assert len(result.trace) == 2
-    assert note in result.note
+    assert note in words(result.notes)
 
 
 # A read that the device 253,0 passes on to a disk, and a write straight to that disk
@@ -173,7 +174,7 @@ def test_a_request_that_a_stacked_device_passes_on_is_read_once(write_file):
     result = read_requests(write_file(STACKED_DEVICE_EVENTS + DISK_EVENTS))
 
     assert result.trace.requests.is_write.tolist() == [False, True]
-    assert "read once" in result.note
+    assert "read once" in words(result.notes)
 
 
 def test_a_remapped_request_is_kept_if_only_the_disk_was_traced(write_file):
@@ -185,7 +186,7 @@ def test_the_report_explains_that_later_events_of_a_request_are_skipped(write_fi
 
     notes = reading_notes(TraceOptions().read(str(path)))
 
-    assert "Skipped 2 other lines or records: later steps of the same requests" in notes[-1]
+    assert "Skipped 2 other lines or records: later steps of the same requests" in notes[-1].text
 
 
 # The statistics of the real traces, in the order of `statistics`. None stands for a figure that is not known.

@@ -10,6 +10,7 @@ from allocenv.problems.storage.readers.notation import OTHER_SIGN, readings
 from allocenv.problems.storage.readers.parsing import OK, parse_number
 from allocenv.problems.storage.readers.sampling import SAMPLE_LINES
 from allocenv.utils.errors import InputError
+from tests.support.notes import words
 
 MILLISECOND_NS = 10**6
 COLUMNS = "time:ms,-,offset,size"
@@ -113,7 +114,7 @@ def test_biosnoop_is_read_across_midnight(has_header, write_file):
 
     assert milliseconds(result) == [0, 1080]
     assert result.trace.requests.n_pages.tolist() == [1, 4]
-    assert "pass midnight" in result.note
+    assert "pass midnight" in words(result.notes)
 
 
 @pytest.mark.parametrize(

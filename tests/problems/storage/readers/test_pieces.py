@@ -7,11 +7,12 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.problems.storage.instances.sources import TraceOptions, reading_notes
+from allocenv.problems.storage.instances.sources import TraceOptions, reading_notes, separate_systems_caution
 from allocenv.problems.storage.own_data import split
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.report import REPORT
 from allocenv.utils.hashing import fingerprint
+from tests.support.notes import words
 from tests.support.own_inputs import write
 
 DATE = 128 * 10**15  # in units of 100 ns, which overflows 64 bits in nanoseconds
@@ -43,8 +44,8 @@ def contents(source, **params):
 
 def notes(source):
     devices, *others = REPORT.notes(Storage(source=source), [])
-    assert "(H) can hold" in devices
-    return " ".join(others)
+    assert "(H) can hold" in devices.text
+    return others
 
 
 @pytest.mark.parametrize("max_requests", [None, 100, 200, 450])
@@ -64,7 +65,7 @@ def test_evaluate_and_train_say_that_pieces_are_joined():
 
     division = split(Storage(source="hours"))
 
-    assert notes("hours") == division.note == joining
+    assert words(notes("hours")) == division.note == joining
     assert division.held_out == "requests 301 to 600 of hours"
 
 
@@ -73,7 +74,7 @@ def test_plan_reads_a_folder_of_pieces_and_refuses_one_of_several_traces():
     result = TraceOptions().read("hours")
 
     assert (result.trace.name, len(result.trace)) == ("hours", 600)
-    assert "joined" in reading_notes(result)[1]
+    assert "joined" in reading_notes(result)[1].text
 
     write("hours/other.csv", requests(seed=1))
     with pytest.raises(allocenv.UserError, match=r"several traces\. Name one file"):
@@ -88,7 +89,7 @@ def test_files_count_as_separate_systems_where_their_clocks_cannot_tell(starts):
         write(f"hours/{seed}.csv", requests(start=start, seed=seed))
 
     assert len(contents("hours")) == 2
-    assert notes("hours").startswith("Caution: each of these 2 traces counts as a system of its own")
+    assert notes("hours") == [separate_systems_caution(2)]
 
 
 def test_files_without_a_clock_count_as_separate_systems():
@@ -96,7 +97,7 @@ def test_files_without_a_clock_count_as_separate_systems():
     for seed in range(2):
         np.random.default_rng(seed).integers(300, size=200, dtype="<u4").tofile(f"hours/{seed}.u32le")
 
-    assert notes("hours").startswith("Caution: each of these 2 traces")
+    assert notes("hours") == [separate_systems_caution(2)]
 
     Path("hours/copy.u32le.gz").write_bytes(gzip.compress(Path("hours/0.u32le").read_bytes()))
     with pytest.raises(allocenv.UserError, match="would count twice"):

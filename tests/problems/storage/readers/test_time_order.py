@@ -5,6 +5,7 @@ import pytest
 
 from allocenv.problems.storage.readers import read_requests
 from allocenv.utils.errors import InputError
+from tests.support.notes import words
 from tests.support.paths import DATA
 
 GAPS_FILE = DATA / "cases" / "storage" / "gaps.trace"  # in the layout of DiskSim's validation traces
@@ -62,5 +63,5 @@ def test_a_clock_that_wraps_is_not_sorted_in_silence(read):
 
     with pytest.raises(InputError, match="unless the clock has wrapped"):
         read(wrapping_clock)
-    assert "the times start over" in read(wrapping_clock, sort=True).note
-    assert read(TIMESTAMPS["completions_of_a_deep_queue"], sort=True).note == ""
+    assert "the times start over" in words(read(wrapping_clock, sort=True).notes)
+    assert read(TIMESTAMPS["completions_of_a_deep_queue"], sort=True).notes == ()

@@ -5,6 +5,7 @@ import pytest
 from allocenv import UserError
 from allocenv.problems.storage.readers.registry import read_requests
 from allocenv.tools.storage.trace_statistics import statistics
+from tests.support.notes import words
 from tests.support.paths import DATA
 
 CASES = DATA / "cases" / "storage"
@@ -28,7 +29,7 @@ def test_fractions_of_a_nanosecond_are_refused_with_the_columns_that_fit():
 
     result = read_requests(CASES / "five_columns_ms.trace", columns=columns)
     assert requests_and_seconds(result) == (200, 9.95)
-    assert result.note == ""
+    assert result.notes == ()
 
 
 @pytest.mark.parametrize(("unit", "warns"), [("ns", True), ("ms", False), ("s", True)])
@@ -36,7 +37,7 @@ def test_an_implausible_rate_gives_a_warning(tmp_path, unit, warns):
     file = tmp_path / "trace.txt"
     file.write_text("".join(f"{50 * index} R {4096 * index} 4096\n" for index in range(200)))
 
-    assert ("unusual for a device" in read_requests(file, columns=f"time:{unit},op,offset,size").note) == warns
+    assert ("unusual for a device" in words(read_requests(file, columns=f"time:{unit},op,offset,size").notes)) == warns
 
 
 @pytest.mark.parametrize("event_column", ["-", "only:D", "only:C"])
@@ -44,13 +45,15 @@ def test_a_request_that_is_issued_and_completed_counts_once(event_column):
     result = read_requests(CASES / "issued_and_completed.txt", columns=f"time:s,{event_column},op,offset,size")
 
     assert requests_and_seconds(result) == (200, 9.95)
-    assert ("only:D" in result.note) == (event_column == "-")
+    assert ("only:D" in words(result.notes)) == (event_column == "-")
 
 
 def test_events_with_unknown_names_give_a_warning(tmp_path):
     file = changed(tmp_path, "issued_and_completed.txt", " C ", " X ")
 
-    assert "--columns time:s,only:D,op,offset,size" in read_requests(file, columns="time:s,-,op,offset,size").note
+    assert "--columns time:s,only:D,op,offset,size" in words(
+        read_requests(file, columns="time:s,-,op,offset,size").notes
+    )
 
 
 def test_completions_with_other_fields_than_their_requests_are_skipped(tmp_path):
@@ -75,4 +78,4 @@ def test_the_output_of_perf_is_read():
 
     assert requests_and_seconds(result) == (200, 10.21)
     assert statistics(result.trace)["write_fraction"] == 0.25
-    assert result.note == ""
+    assert result.notes == ()

@@ -8,6 +8,7 @@ from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
 from benchmarks.clusters.kubernetes_objects import budget, node, pod
+from tests.support.notes import words
 from tests.support.paths import DATA
 from tests.support.troubled_clusters import (
     Guest,
@@ -45,7 +46,7 @@ def test_a_workbook_and_its_sheets_as_csv_are_the_same_cluster(tmp_path, memory)
     cluster = read_cluster(renamed_sheet)
 
     assert essentials(cluster) == essentials(read_cluster(rvtools(tmp_path, MACHINES, GUESTS)))
-    assert "not in vHost are left out: lost" in " ".join(cluster.notes)
+    assert "not in vHost are left out: lost" in words(cluster.notes)
 
 
 def test_a_workbook_that_lacks_a_sheet_is_refused(tmp_path):
@@ -156,4 +157,4 @@ def test_limits_in_the_lists_of_openstack_are_used_and_unlisted_hosts_are_noted(
 
     assert cluster.group_limit.tolist() == [2]
     assert cluster.capacity[0].tolist() == [64_000, 32_000]
-    assert "(unlisted) are left out" in cluster.notes[0]
+    assert "(unlisted) are left out" in cluster.notes[0].text

@@ -12,6 +12,7 @@ from allocenv.tools.vm.output.export import export_commands
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.search.goals import default_objective
 from allocenv.utils.errors import InputError
+from tests.support.notes import words
 from tests.support.paths import DOCS
 from tests.support.troubled_clusters import write_json
 
@@ -224,7 +225,7 @@ def test_notes_keep_parentheses_in_server_names(tmp_path):
 
     cluster = read_cluster(write_cloud(tmp_path, [hypervisor("nova1", n_servers=1)], servers))
 
-    assert any(": web (old). " in note for note in cluster.notes)
+    assert ": web (old). " in words(cluster.notes)
 
 
 def test_a_move_that_may_copy_a_disk_says_so(tmp_path):
@@ -290,7 +291,7 @@ def test_a_server_that_needs_an_aggregate_is_pinned_without_the_list_of_aggregat
 
     assert cluster.allowed[cluster.class_of[0]].all()
     assert "ssd" in cluster.pin_reasons[cluster.vm_ids[1]]
-    assert "openstack aggregate list --long -f json" in cluster.notes[0]
+    assert "openstack aggregate list --long -f json" in cluster.notes[0].text
 
 
 def test_aggregates_restrict_the_hosts_of_each_server(cloud_with_ssd_server):
@@ -346,7 +347,7 @@ def test_the_default_objective_makes_room_only_for_servers_that_nova_retries(tmp
     cluster = cloud_with_unplaced_server(tmp_path, status)
 
     assert default_objective(cluster, 5) == objective
-    assert ("ERROR without a host: web-4" in " ".join(cluster.notes)) == is_noted
+    assert ("ERROR without a host: web-4" in words(cluster.notes)) == is_noted
 
 
 @pytest.mark.parametrize(("nova2_vcpus", "expected_host"), [(6, None), (10, "nova2")])

@@ -93,7 +93,7 @@ def test_nodes_keep_headroom_and_stopped_guests_are_left_out(resources_file):
     assert vcpus == 16_000
     assert memory == int(0.95 * 64 * 1024)
     assert cpu_load == 0.8 * 16_000
-    assert "Stopped guests and templates (1) are not planned for" in cluster.notes[0]
+    assert "Stopped guests and templates (1) are not planned for" in cluster.notes[0].text
 
 
 def test_a_node_is_emptied_and_the_script_names_both_source_and_target(resources_file):
@@ -140,7 +140,7 @@ def folder_with_container(tmp_path):
 
 
 def test_local_storage_is_noted(folder_with_container):
-    assert "storage that is not shared (lvm)" in read_cluster(folder_with_container).notes[0]
+    assert "storage that is not shared (lvm)" in read_cluster(folder_with_container).notes[0].text
 
 
 def test_a_container_leaves_a_drained_node_only_if_it_may_restart(folder_with_container):
@@ -203,7 +203,7 @@ def test_the_ratio_rises_so_that_an_evenly_overcommitted_cluster_can_drain_a_nod
     cluster = read_cluster(tmp_path, drain=["pve1"])
 
     assert cluster.overcommit == {"the cluster": 2.5}
-    assert "and urgent moves (see --overcommit): 2.5" in cluster.notes[0]
+    assert "and urgent moves (see --overcommit): 2.5" in cluster.notes[0].text
     assert len(plan_snapshot(cluster, drain_pms=["pve1"], seconds=SECONDS).document.moves) == 6
 
 

@@ -66,7 +66,7 @@ def test_vms_stay_in_their_vmware_cluster(two_clusters):
 
 
 def test_an_export_without_drs_rules_is_noted(two_clusters):
-    assert "DRS rules" in two_clusters.notes[0]
+    assert "DRS rules" in two_clusters.notes[0].text
 
 
 def test_a_script_for_another_platform_is_refused(two_clusters):
@@ -94,7 +94,7 @@ def test_vms_with_rules_other_than_anti_affinity_are_pinned(cluster_with_rules):
 
     assert set(pin_reasons) == {"vm1", "vm3", "vm4"}
     assert all(reason.endswith("(near)") for reason in pin_reasons.values())
-    assert "VM-Host rules" in cluster_with_rules.notes[0]
+    assert "VM-Host rules" in cluster_with_rules.notes[0].text
 
 
 def test_anti_affinity_rules_restrict_moves(cluster_with_rules):

@@ -5,9 +5,10 @@ import json
 import numpy as np
 import pytest
 
-from allocenv.problems.budget.readers.history import read_history
+from allocenv.problems.budget.readers.history import NOISY_REWARDS, REPEATED_RESPONSES, read_history
 from allocenv.tools.budget.plan.pipeline import plan_budget
 from allocenv.utils.errors import InputError
+from allocenv.utils.notes import Weight
 from tests.support.paths import DATA
 
 CASES = DATA / "cases" / "budget"
@@ -39,7 +40,8 @@ def test_questions_with_the_same_text_are_distinguished_by_their_answers(tmp_pat
 
 def test_merged_groups_are_reported_if_no_column_distinguishes_them(tmp_path):
     (note,) = read_history(renamed("same_text_other_picture.jsonl", "gts", "other", tmp_path)).notes
-    assert "If different questions share a text" in note
+    assert note.weight is Weight.CAUTION
+    assert "--columns prompt_id=" in note.text
 
 
 @pytest.mark.slow
@@ -54,7 +56,7 @@ def test_length_penalties_are_not_taken_for_success(tmp_path):
 @pytest.mark.parametrize("column", ["is_correct", "accuracy_reward", "Success"])
 def test_other_columns_of_correctness_are_pointed_to(column, tmp_path):
     (note,) = read_history(renamed("overlong_penalty.jsonl", "acc", column, tmp_path)).notes
-    assert f"--columns reward={column}" in note
+    assert f"--columns reward={column}" in note.text
 
 
 @pytest.mark.parametrize("columns", [None, "reward=math_reward+code_reward"])
@@ -75,7 +77,7 @@ def test_a_log_of_noisy_rewards_gets_a_warning(noise, n_notes, tmp_path):
     (tmp_path / "log.csv").write_text("\n".join(["prompt_id,reward", *lines]))
 
     notes = read_history(tmp_path / "log.csv").notes
-    assert sum("no clear step" in note for note in notes) == n_notes
+    assert notes.count(NOISY_REWARDS) == n_notes
 
 
 def test_scores_and_accuracies_are_never_mixed(tmp_path):
@@ -104,7 +106,7 @@ def test_a_log_with_one_filter_for_each_response_is_read(kept, tmp_path):
 
 def test_responses_that_repeat_for_an_unknown_reason_get_a_warning(tmp_path):
     (note,) = read_history(renamed("samples_two_filters.jsonl", "filter", "variant", tmp_path), HARNESS_COLUMNS).notes
-    assert "every response occurs on several lines" in note
+    assert note == REPEATED_RESPONSES
 
 
 @pytest.mark.parametrize(

@@ -23,6 +23,7 @@ from allocenv.problems.vm.readers.kubernetes.objects import (
     uses_default_scheduler,
 )
 from allocenv.problems.vm.readers.kubernetes.selectors import to_integer
+from allocenv.utils.notes import Note, Weight
 
 
 class GangId(NamedTuple):
@@ -67,7 +68,7 @@ class Gangs:
     ) -> None:
         self.startable: list[Gang] = []
         self.reasons: dict[str, str] = {}
-        self.notes: list[str] = []
+        self.notes: list[Note] = []
         self._placeable_ids = {entry.vm.id for entry in waiting if not entry.reason}
         self._allows_other_schedulers = allows_other_schedulers
         self._minimums = dict(_defined_minimums(objects))
@@ -83,10 +84,11 @@ class Gangs:
                 self._add(gang, gang_pods)
 
         if self._undefined_names:
-            self.notes.append(
+            text = (
                 f"The file does not show how many pods these gangs need, so each is taken to need all of its own: "
                 f"{short_list(self._undefined_names)}. Add podgroups to the kubectl get."
             )
+            self.notes.append(Note(text, Weight.DETAIL))
 
     def _add(self, gang: GangId, members: Sequence[Pod]) -> None:
         minimum = self._minimum(gang, members)

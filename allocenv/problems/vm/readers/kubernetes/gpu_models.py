@@ -10,6 +10,7 @@ from allocenv.problems.vm.cluster.cluster import PM
 from allocenv.problems.vm.cluster.text import short_list
 from allocenv.problems.vm.cluster.units import is_on_gpu
 from allocenv.problems.vm.readers.kubernetes.objects import Node
+from allocenv.utils.notes import Note, Weight
 
 # The first of these that a node has names its model.
 MODEL_LABELS = (
@@ -61,14 +62,15 @@ def gpu_models(nodes: Sequence[Node], pms: Sequence[PM]) -> dict[str, str]:
     }
 
 
-def notes_on_unknown_models(models: Mapping[str, str]) -> Iterator[str]:
+def notes_on_unknown_models(models: Mapping[str, str]) -> Iterator[Note]:
     """Generate a note if pods may move between nodes whose models are not known."""
     unlabelled_nodes = [node for node, model in models.items() if model == UNKNOWN_MODEL]
     if len(unlabelled_nodes) > 1:
-        yield (
+        text = (
             f"No label such as {MODEL_LABELS[0]} tells the model of GPU on {short_list(unlabelled_nodes)}: "
             "these nodes are taken to have the same."
         )
+        yield Note(text, Weight.DETAIL)
 
 
 def _model_of(labels: Mapping[str, str]) -> str:

@@ -17,6 +17,7 @@ from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
 from tests.support.kubernetes_clusters import random_cluster
+from tests.support.notes import words
 from tests.support.paths import DATA
 
 SAMPLE = DATA / "vm" / "kubernetes.json"
@@ -395,8 +396,8 @@ def test_nodes_and_pods_that_come_or_go_while_they_are_listed_do_not_matter() ->
     assert cluster.active.tolist() == [True, False]
     assert cluster.capacity[:, 0].tolist() == [8000, 16384, 10]
     assert cluster.pin_reasons["d/r"] == "run on a node that is not ready"
-    assert any(note.startswith("1 of 3 pods are left out") and "(gone)" in note for note in cluster.notes)
-    assert "Nodes without allocatable cpu and memory neither receive nor give up pods: new." in cluster.notes
+    assert any(note.text.startswith("1 of 3 pods are left out") and "(gone)" in note.text for note in cluster.notes)
+    assert "Nodes without allocatable cpu and memory neither receive nor give up pods: new." in words(cluster.notes)
     assert not read(new).active.any()
 
 

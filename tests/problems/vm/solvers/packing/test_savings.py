@@ -107,7 +107,7 @@ def test_a_spot_price_overrides_the_price_of_the_instance_type(tmp_path: Path) -
     cluster = read_kubernetes(Path("x"), json.dumps(kubernetes_list(*nodes)), prices=read_prices(file))
 
     assert cluster.price.tolist() == [0.096, 0.035, 0.0]
-    assert "1 of 3 nodes are of no type in the price list" in cluster.notes[-1]
+    assert "1 of 3 nodes are of no type in the price list" in cluster.notes[-1].text
 
 
 def test_a_price_list_without_instance_types_is_refused(tmp_path: Path) -> None:
