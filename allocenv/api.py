@@ -167,7 +167,8 @@ def load(source: object) -> Agent:
 
             - the name of a pretrained agent, such as `"vm_two_stage"` (`allocenv list` shows them);
             - the name of a heuristic that needs only the observation, such as `"look_ahead"`;
-            - a run folder, for its last checkpoint, or an earlier one that validation has shown to be clearly better;
+            - a run folder, for its last checkpoint, or an earlier one that validation has shown to be clearly better.
+              If the problem overrides `shape_reward`, it is always the last;
             - `RUN/checkpoints/last`, or `RUN/checkpoints/step-N`;
             - a .safetensors file written by `allocenv export weights`;
             - a Stable-Baselines3 model, or its .zip file;

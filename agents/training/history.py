@@ -3,6 +3,9 @@
 The best of many validations was also lucky, and more training usually helps. So a run stands for its last checkpoint,
 unless the best validation is clearly better: significantly, or by a wide margin, since a few instances can show nothing
 to be significant. Fine-tuning does not usually help, so there the last checkpoint must not be behind the first either.
+
+Validation measures the objective, which a changed reward may give up on purpose. Such a run always stands for its last
+checkpoint, since an earlier one would undo the change.
 """
 
 from dataclasses import dataclass, field
@@ -26,9 +29,10 @@ class ValidationHistory:
     Args:
         evaluations: the `step`, the `decisions` and the metrics of each validation.
         best_objectives: the objective of the best validation on each instance.
-        prefer_last: whether there is a validation, and the best one is not clearly better than the last.
+        prefer_last: whether there is a validation, and the run stands for the last one.
         baselines: the results of other methods. They may arrive after the first validations.
         is_fine_tuning: whether the first validation is that of trained weights.
+        has_own_reward: whether the problem overrides `shape_reward`.
     """
 
     evaluations: list[dict[str, float]] = field(default_factory=list)
@@ -36,6 +40,7 @@ class ValidationHistory:
     prefer_last: bool = False
     baselines: BaselineResults = field(default_factory=BaselineResults)
     is_fine_tuning: bool = False
+    has_own_reward: bool = False
 
     def add(self, step: int, decisions: int, metrics: MeanMetrics) -> bool:
         """Append the validation of a step, and return whether it is now the best."""
@@ -44,7 +49,7 @@ class ValidationHistory:
         is_best = best_rank is None or rank < best_rank
         if is_best:
             self.best_objectives = metrics.objectives
-        self.prefer_last = is_best or rank == best_rank or self._may_be_unlucky(metrics)
+        self.prefer_last = self.has_own_reward or is_best or rank == best_rank or self._may_be_unlucky(metrics)
 
         self.evaluations.append({"step": step, **metrics, "decisions": decisions})
         return is_best

@@ -56,13 +56,15 @@ class TrainingMessages:
             self.progress.print(f"Note: {baselines.rule} is proven to be {distance} here, so expect a tie at best.")
 
     def print_end(self) -> None:
-        """Say which checkpoint of a finished training will be used, unless that is the last."""
+        """Say which checkpoint of a finished training will be used, unless validation has chosen the last."""
         best_rank = self.history.best_rank
         if not self.is_alone or best_rank is None:
             return
 
         best_step = self.history.best_step
-        if not best_rank.is_valid:
+        if self.history.has_own_reward:
+            self.progress.print("The run's agent is its last checkpoint, since the problem has a reward of its own.")
+        elif not best_rank.is_valid:
             self.progress.print(
                 "No checkpoint acts legally to the end of every episode. The best has the fewest invalid episodes."
             )

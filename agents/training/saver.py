@@ -1,6 +1,7 @@
 """Saving a training's state in its run folder, and restoring it."""
 
 import logging
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -72,9 +73,11 @@ class Saver:
     def restore(self, agent: Trainable) -> ValidationHistory:
         """Put the agent and the global generators into their saved state, if there is one. Return the history."""
         checkpoint, state, _ = self.resumed
-        is_fine_tuning = self.config.init is not None
+        history = ValidationHistory(
+            is_fine_tuning=self.config.init is not None, has_own_reward=self.problem.shapes_reward
+        )
         if checkpoint is None or state is None:
-            return ValidationHistory(is_fine_tuning=is_fine_tuning)
+            return history
 
         validate_shapes(checkpoint, state["weights"], agent.weights())
         agent.load_state_dict({"weights": state["weights"], **state["agent"]})
@@ -82,7 +85,9 @@ class Saver:
 
         self.resumed = self.resumed._replace(state=None)  # the state can be as large as a replay buffer
         prefer_last = read_header(checkpoint).prefer_last
-        return ValidationHistory(state["history"], state["best_objectives"], prefer_last, is_fine_tuning=is_fine_tuning)
+        return replace(
+            history, evaluations=state["history"], best_objectives=state["best_objectives"], prefer_last=prefer_last
+        )
 
     def begin_session(self) -> None:
         """Record a new run. A resumed one waits for its first checkpoint, so that it changes nothing without work."""

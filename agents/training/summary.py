@@ -1,5 +1,6 @@
 """A run's result on its validation instances. The progress line, TensorBoard, `train` and `compare` all show it."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from allocenv.core.reporting.differences import format_objective
@@ -51,6 +52,16 @@ class ValidationSummary:
         """Return the same for the terminal, such as `fragment rate 0.690 → 0.083 (heuristic: 0.101)`."""
         change = f"{label.name} {objective_text(self.first_objective)} → {objective_text(self.objective)}"
         return change if self.heuristic is None else f"{change} (heuristic: {objective_text(self.heuristic_objective)})"
+
+
+def describe_earlier_checkpoints(steps: Sequence[tuple[int, int]]) -> str:
+    """Return a remark such as `step 1,280 of 2,240`, given each seed's shown and last step; empty if all are last."""
+    earlier = [(step, last_step) for step, last_step in steps if step < last_step]
+    if not earlier:
+        return ""
+    if len(steps) == 1:
+        return f"step {earlier[0][0]:,} of {earlier[0][1]:,}"
+    return f"{len(earlier)} at an earlier step"
 
 
 def score_text(score: float | None) -> str:

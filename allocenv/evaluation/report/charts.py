@@ -55,6 +55,7 @@ class LearningCurve:
     minutes: Array  # [n]  the mean over the seeds
     values: Array  # [n, S]  interpolated where a seed was validated at other points
     chosen: Array  # [S]  that of the checkpoint which stands for each run
+    checkpoint_remark: str = ""  # says so if a chosen checkpoint is not the last
 
     @property
     def n_seeds(self) -> int:

@@ -17,7 +17,7 @@ from allocenv.agents.training.run_dir import (
     read_summary,
     recorded_code,
 )
-from allocenv.agents.training.summary import ValidationSummary
+from allocenv.agents.training.summary import ValidationSummary, describe_earlier_checkpoints
 from allocenv.agents.training.tensorboard import read_objectives
 from allocenv.agents.training.validation import INVALID, OBJECTIVE
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
@@ -186,6 +186,7 @@ def _pool(name: str, runs: Sequence[StoredRun]) -> LearningCurve:
         minutes=np.mean([np.interp(grid, decisions, minutes) for decisions, minutes, _ in series], axis=0),
         values=np.column_stack([np.interp(grid, decisions, costs) for decisions, _, costs in series]),
         chosen=shortest.objective.natural(np.array([run.summary.objective for run in runs], np.float64)),
+        checkpoint_remark=describe_earlier_checkpoints([(run.summary.step, run.summary.last_step) for run in runs]),
     )
 
 

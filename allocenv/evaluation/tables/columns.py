@@ -7,6 +7,7 @@ import math
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from allocenv.agents.training.summary import describe_earlier_checkpoints
 from allocenv.core.reporting.decimals import decimals_for, format_number
 from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.score import score_decimals
@@ -34,7 +35,7 @@ class Cell(NamedTuple):
 
 
 def name_cell(summary: MethodSummary, results: ResultData, warning: str | None, with_seeds: bool = True) -> Cell:
-    """Return the method's name, annotated with its training seeds and anything that went wrong."""
+    """Return the method's name, annotated with its training seeds, an earlier checkpoint, and any fault."""
     checkpoints = results.checkpoints.get(summary.method, ())
 
     remarks = []
@@ -42,6 +43,9 @@ def name_cell(summary: MethodSummary, results: ResultData, warning: str | None, 
         remarks.append(f"{summary.n_runs} seeds")
     if n_untrained := sum(checkpoint.step == 0 and not checkpoint.has_init for checkpoint in checkpoints):
         remarks.append("UNTRAINED" if n_untrained == len(checkpoints) else f"{n_untrained} UNTRAINED")
+    steps = [(checkpoint.step, checkpoint.last_step) for checkpoint in checkpoints]
+    if n_untrained < len(checkpoints) and (earlier := describe_earlier_checkpoints(steps)):
+        remarks.append(earlier)
     if any(checkpoint.edited_code for checkpoint in checkpoints):
         remarks.append("file changed")
     if any(checkpoint.last_step < checkpoint.total_steps for checkpoint in checkpoints):
