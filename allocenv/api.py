@@ -18,7 +18,7 @@ from allocenv.agents.engines.options import EngineOptions
 from allocenv.core import Problem
 from allocenv.core.instances.instance_sets import TEST
 from allocenv.core.solving.clock import validate_seconds
-from allocenv.evaluation.inputs.baselines import FOR_VERDICT, MAIN, split_own_rules
+from allocenv.evaluation.inputs.baselines import FOR_VERDICT, MAIN, pretrained_starts, split_own_rules
 from allocenv.evaluation.inputs.setting import Instances, choose_setting
 from allocenv.evaluation.inputs.subjects import Subject, find_subjects
 from allocenv.evaluation.inputs.train_results import all_runs, runs_apart
@@ -86,7 +86,8 @@ def train(
             includes the values in `overrides`.
         out: the parent folder for runs. View their curves with `tensorboard --logdir OUT`.
         resume: whether to continue an existing run with the same name. If False, that run is deleted, provided that
-            it was trained on the same data.
+            it was trained on the same data. Unless you set a `name`, a run with other settings is left alone, and the
+            new one is named after the setting that differs.
         progress: whether to show a progress bar, the validation results and any verdict.
         callback: a Stable-Baselines3 callback or a list of them, as for `learn`. If one returns False, the run is saved
             and returned unfinished. Only `two_stage` and SB3's algorithms take callbacks, and not with shards.
@@ -101,7 +102,7 @@ def train(
         and `load` the best. Of several problems, take one as in `result.problems["vm"]`.
 
     Raises:
-        UserError: a setting is invalid or would have no effect, or a folder holds a run with a different config.
+        UserError: a setting is invalid or would have no effect, or the `name` is that of a run with another config.
             Nothing has been written then.
         KeyboardInterrupt: training was interrupted. The same call resumes it.
     """
@@ -320,6 +321,7 @@ def evaluate(
             seeds=seeds,
             searches=searches,
             own_rules=tuple(rule_groups),
+            pretrained_starts=pretrained_starts(groups),
             progress=progress,
         )
         if job.setting.n_for_verdict > len(job.setting.instances) and not job.has_searches:

@@ -53,11 +53,13 @@ from allocenv.problems.variants import changed_defaults
 from allocenv.utils.code.provenance import is_command_line
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import UserError
+from allocenv.utils.hashing import checksum
 
 DEFAULT_NAME = "default"
+MAX_SHOWN_LENGTH = 40  # of a setting's value in a name
 MAX_SEED = 499_999  # evaluation instances use the seeds from 500,000; see `TEST_SEED`
 
-_FOLDER_NAME = re.compile(r"[A-Za-z0-9_][\w.-]{0,199}")
+_FOLDER_NAME = re.compile(r"[A-Za-z0-9_][\w.=-]{0,199}")
 
 
 @dataclass(frozen=True)
@@ -297,9 +299,31 @@ class RunConfig:
         del tables[INHERIT]
         return json.dumps(tables, sort_keys=True, default=str)
 
+    @property
+    def shown_settings(self) -> dict[str, str]:
+        """The entries of the `recipe` as short texts by dotted key, from which names are made.
+
+        A parameter of the problem is listed with its default value too, if that is a number or a text.
+        """
+        entries = flatten_tables(json.loads(self.recipe))
+        del entries["name"], entries["seed"]
+
+        for entry in dataclasses.fields(PROBLEMS[self.problem]):  # type: ignore[arg-type]
+            if isinstance(entry.default, int | float | str):
+                entries.setdefault(f"params.{entry.name}", entry.default)
+        return {key: _short_text(value) for key, value in entries.items()}
+
     def folder(self, root: str | Path = "runs") -> Path:
         """Return the run's folder: `root/problem/agent/name`."""
         return Path(root) / self.problem_name.replace(":", ".") / self.agent_name / self.name
+
+
+def _short_text(value: object) -> str:
+    """Return a value as text. Of a long one or an absolute path, only the end is kept, with a hash of the whole."""
+    text = value if isinstance(value, str) else json.dumps(value, separators=(",", ":"))
+    if len(text) <= MAX_SHOWN_LENGTH and not Path(text).is_absolute():
+        return text
+    return f"{Path(text).name[-MAX_SHOWN_LENGTH // 2 :]}~{checksum(text)[:4]}"
 
 
 def _read_problem_name(name: str, source: str) -> str:
@@ -329,7 +353,7 @@ def _read_agent_name(value: object, source: str) -> str:
 def _read_run_name(value: object, source: str) -> str:
     name = read_value(value, str, source, "name")
     if not _FOLDER_NAME.fullmatch(name):
-        raise ConfigError(source, "name", name, "letters, digits, `.`, `_`, `-`: it names a folder")
+        raise ConfigError(source, "name", name, "letters, digits, `.`, `_`, `-`, `=`: it names a folder")
     return name
 
 

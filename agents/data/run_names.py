@@ -23,7 +23,7 @@ def name_after_input(config: RunConfig, out: Path) -> str:
     parent = config.folder(out).parent
 
     free_names = (name for name in names if all(_is_of(run, str(config.input)) for run in _seeds(parent, name)))
-    return f"{without_seed(next(free_names, names[-1]))}-seed{config.seed}"
+    return f"{next(free_names, names[-1])}-seed{config.seed}"
 
 
 def _words(data: str) -> list[str]:
@@ -35,7 +35,7 @@ def _words(data: str) -> list[str]:
 def _seeds(parent: Path, name: str) -> Iterator[Path]:
     """Yield the runs that have this name with any seed. Some file systems ignore the case of a name."""
     for folder in parent.glob("*"):
-        if without_seed(folder.name).casefold() == without_seed(name).casefold() and is_run(folder):
+        if without_seed(folder.name).casefold() == name.casefold() and is_run(folder):
             yield folder
 
 

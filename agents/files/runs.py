@@ -13,8 +13,8 @@ runs/<problem>/~evaluations/  the results of `allocenv evaluate`, for each setti
 import os
 import re
 from collections import Counter, defaultdict
-from collections.abc import Collection, Hashable, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Hashable, Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from allocenv.utils.hashing import checksum
@@ -26,7 +26,7 @@ CHECKPOINTS_FOLDER = "checkpoints"
 BASELINES_FOLDER = "~baselines"  # a legend in TensorBoard shows only its first few rows, so this name sorts last
 EVALUATIONS_FOLDER = "~evaluations"
 
-_SEED_SUFFIX = re.compile(r"-seed[0-9]+")
+_SEED_SUFFIX = re.compile(r"-seed[0-9]+(?![^/\\]*-seed[0-9])")  # an earlier one belongs to the name of the data
 
 
 @dataclass(frozen=True)
@@ -41,8 +41,15 @@ class CheckpointInfo:
     training: str = ""  # a hash of the recipe and of the code that have trained it
     edited_code: tuple[str, ...] = ()  # the names of the parts of that code that have changed since
     has_init: bool = False  # whether the weights of step 0 had been trained before
-    is_from_pretrained: bool = False  # whether those were the weights of an agent that comes with allocenv
+    start_row: str = ""  # in an evaluation, the row that plays those weights, if there is one
     last_weights: str = ""  # a hash of the run's latest weights
+    run: str = ""  # the name in its config, which a copy of the run keeps
+    settings: Mapping[str, str] = field(default_factory=dict)  # see `RunConfig.shown_settings`
+
+    @property
+    def identity(self) -> tuple[str, str, str, int]:
+        """A value that is equal for a checkpoint and its copies, wherever their runs lie."""
+        return self.run, self.training, self.last_weights or self.place, self.step
 
 
 def is_run(folder: Path) -> bool:
@@ -65,7 +72,7 @@ def find_runs(folder: Path) -> list[Path]:
 
 
 def without_seed(name: str) -> str:
-    """Return the name or path of a run without its `-seedN`."""
+    """Return the name or path of a run without its `-seedN`. A name that has two loses only the last."""
     return _SEED_SUFFIX.sub("", name)
 
 
@@ -95,49 +102,6 @@ def group_seeds(recipes: Sequence[Hashable], seeds: Sequence[int], paths: Sequen
         groups[experiment, repetition].append(index)
 
     return list(groups.values())
-
-
-def group_names(groups: Sequence[Sequence[int]], names: Sequence[str], paths: Sequence[Path]) -> list[str]:
-    """Return a unique name for each group of runs.
-
-    Args:
-        groups: the result of `group_seeds`.
-        names: each run's name. A group is named after its first run, without the seed if it has several.
-        paths: each run's folder. Duplicate names are disambiguated by the differing path components, or by a number.
-    """
-    first_paths = [paths[group[0]] for group in groups]
-
-    base_names = []
-    for group in groups:
-        first_name = names[group[0]]
-        base_names.append(without_seed(first_name) if len(group) > 1 else first_name)
-
-    return _number_duplicates(_add_distinct_path_parts(base_names, first_paths))
-
-
-def _add_distinct_path_parts(names: Sequence[str], paths: Sequence[Path]) -> list[str]:
-    """Append to each duplicate name the path components that distinguish it from the others."""
-    paths_by_name = defaultdict(list)
-    for name, path in zip(names, paths, strict=True):
-        paths_by_name[name].append(path)
-
-    labels = []
-    for name, path in zip(names, paths, strict=True):
-        shared_parts = set.intersection(*(set(other.parts) for other in paths_by_name[name]))
-        distinct_parts = [part for part in path.parts if part not in shared_parts]
-        labels.append(f"{name} [{'/'.join(distinct_parts)}]" if distinct_parts else name)
-    return labels
-
-
-def _number_duplicates(labels: Sequence[str]) -> list[str]:
-    """Append [1], [2], ... to the labels that occur more than once."""
-    occurrences: Counter[str] = Counter()
-    numbered_labels = []
-    for label in labels:
-        occurrences[label] += 1
-        is_duplicate = labels.count(label) > 1
-        numbered_labels.append(f"{label} [{occurrences[label]}]" if is_duplicate else label)
-    return numbered_labels
 
 
 def common_folder(folders: Collection[Path]) -> Path:

@@ -114,13 +114,14 @@ def _has_invalid_results(results: "allocenv.Results") -> bool:
 
 def _parse_agents(arguments: Sequence[str]) -> dict[str, Sequence[object]]:
     """Group the --agent values (`AGENT` or `NAME=AGENT`) by the name of their table row."""
+    from allocenv.agents.files.sources import find_agent_files
     from allocenv.evaluation.inputs.grouping import load_agent_groups
 
     named_sources: dict[str, list[str]] = {}
     unnamed_sources = []
     for argument in arguments:
         name, _, source = argument.partition("=")
-        if name and source and not Path(argument).exists():
+        if name and source and not Path(argument).exists() and find_agent_files(argument) is None:
             named_sources.setdefault(name, []).append(source)
         else:
             unnamed_sources.append(argument)

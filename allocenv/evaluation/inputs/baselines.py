@@ -4,7 +4,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import TypeAlias
 
+from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config import format_assignments
+from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.solvers.portfolio import default_portfolio
 from allocenv.agents.solvers.pretrained import needed_params, pretrained_solvers, pretrained_with_other_features
 from allocenv.core import Instance, Problem
@@ -95,6 +97,13 @@ def choose_baselines(
 
     renamed = set(pretrained) - set(words) if kinds.PRETRAINED in words else set()
     return {kinds.PRETRAINED if name in renamed else name: name for name in chosen}
+
+
+def pretrained_starts(agent_groups: Mapping[str, Sequence[Agent]]) -> list[str]:
+    """Return the pretrained agents from which any of these runs was fine-tuned."""
+    runs = [agent.training_record for group in agent_groups.values() for agent in group if agent.checkpoint]
+    starts = {run.config.init for run in runs if run is not None}
+    return [name for name in model_cards() if name in starts]
 
 
 def kind_of(problem: Problem, name: str, solver: SolverSpec) -> str:

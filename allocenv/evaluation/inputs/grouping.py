@@ -5,9 +5,11 @@ from collections.abc import Hashable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from allocenv.agents.acting.agent import Agent
-from allocenv.agents.files.runs import find_runs, group_names, group_seeds
+from allocenv.agents.files.labels import group_names
+from allocenv.agents.files.runs import find_runs, group_seeds
 from allocenv.agents.loading.load import load
 from allocenv.agents.loading.trained import TrainedAgent
+from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import UserError
 
 
@@ -29,13 +31,33 @@ def load_agent_groups(agents: object) -> dict[str, list[Agent]]:
 
 
 def group_agents(agents: Sequence[Agent], sources: Sequence[object]) -> dict[str, list[Agent]]:
-    """Return the agents by the name of their row. The sources that they were loaded from tell equal names apart."""
+    """Return the agents by the name of their row, without the copies of a run.
+
+    Their settings tell equal names apart, or else the sources that they were loaded from.
+    """
+    agents, sources = _without_copies(agents, sources)
     paths = [Path(source) if isinstance(source, str | os.PathLike) else Path() for source in sources]
+    settings = [agent.config.shown_settings if isinstance(agent, TrainedAgent) else {} for agent in agents]
     seeds = [agent.config.seed if isinstance(agent, TrainedAgent) else 0 for agent in agents]
 
     groups = group_seeds([_experiment_key(agent) for agent in agents], seeds, paths)
-    names = group_names(groups, [agent.name for agent in agents], paths)
+    names = group_names(groups, [agent.name for agent in agents], paths, settings)
     return {name: [agents[index] for index in group] for name, group in zip(names, groups, strict=True)}
+
+
+def _without_copies(agents: Sequence[Agent], sources: Sequence[object]) -> tuple[list[Agent], list[object]]:
+    """Return the agents and their sources, with only the first of several copies of a run's checkpoint."""
+    first_by_identity: dict[Hashable, int] = {}
+    for index, agent in enumerate(agents):
+        _, _, checkpoint_name = agent.name.partition("@")
+        identity = (agent.checkpoint.identity, checkpoint_name) if agent.checkpoint else index
+
+        first = first_by_identity.setdefault(identity, index)
+        if first != index:
+            warn_once(f"Skipped: {sources[index]}, which is the same run as {sources[first]}.")
+
+    kept = first_by_identity.values()
+    return [agents[index] for index in kept], [sources[index] for index in kept]
 
 
 def _experiment_key(agent: Agent) -> Hashable:

@@ -8,8 +8,10 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.files.runs import RESULTS_FILE, group_names, group_seeds
+from allocenv.agents.files.labels import group_names
+from allocenv.agents.files.runs import RESULTS_FILE, group_seeds
 from allocenv.agents.training.run_dir import (
+    last_weights,
     read_baselines,
     read_evaluations,
     read_objective_label,
@@ -46,6 +48,7 @@ class StoredRun(NamedTuple):
     config: RunConfig
     folder: Path
     code: str  # a hash of the code that has trained it
+    last_weights: str  # a hash of its latest weights
     setting: str  # the name of its charts in TensorBoard
     evaluations: Sequence[CurvePoint]
     is_finished: bool
@@ -97,6 +100,7 @@ def read_training(folder: Path) -> StoredRun:
         config=config,
         folder=folder,
         code=fingerprint(recorded_code(folder)),
+        last_weights=last_weights(folder),
         setting=setting,
         evaluations=_read_points(folder, setting),
         is_finished=read_evaluations(folder)[-1]["step"] >= config.train.total_steps,
@@ -108,9 +112,18 @@ def read_training(folder: Path) -> StoredRun:
 
 
 def learning_curves(runs: Sequence[StoredRun]) -> list[CurveGroup]:
-    """Return the curves of each validation set. Finished runs that differ only in name and seed share a curve."""
+    """Return the curves of each validation set. Finished runs that differ only in name and seed share a curve.
+
+    Of the copies of a run, only the first is drawn.
+    """
+    originals: dict[Hashable, StoredRun] = {}
+    for run in runs:
+        originals.setdefault((run.config.name, run.training, run.last_weights or run.folder), run)
+
     runs_by_set = defaultdict(list)
-    for run in sorted(runs, key=lambda run: run.config.problem not in REGISTRY):  # a control before its variants
+    for run in sorted(
+        originals.values(), key=lambda run: run.config.problem not in REGISTRY
+    ):  # a control before its variants
         runs_by_set[run.validation_set].append(run)
     return [_curve_group(comparable_runs) for comparable_runs in runs_by_set.values()]
 
@@ -150,7 +163,8 @@ def _curve_group(runs: Sequence[StoredRun]) -> CurveGroup:
     # An unfinished run stays apart, since it would cut the curve of the other seeds short.
     recipes = [(run.config.recipe, run.code) if run.is_finished else run.folder for run in runs]
     seed_groups = group_seeds(recipes, [run.config.seed for run in runs], folders)
-    names = group_names(seed_groups, [folder.resolve().name for folder in folders], folders)
+    settings = [run.config.shown_settings for run in runs]
+    names = group_names(seed_groups, [folder.resolve().name for folder in folders], folders, settings)
     curves = [_pool(name, [runs[i] for i in indices]) for name, indices in zip(names, seed_groups, strict=True)]
 
     first = runs[0]

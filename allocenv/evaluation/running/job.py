@@ -7,6 +7,7 @@ from functools import cached_property
 import numpy as np
 
 from allocenv.agents.acting.agent import Agent
+from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.clock import counted
@@ -45,6 +46,7 @@ class EvaluationJob:
     # Those of `kinds.AGENT_SEARCHES` that were asked for, each with its samples or width; None if `seconds` limit it
     searches: Mapping[str, int | None] = field(default_factory=dict)
     own_rules: Collection[str] = ()  # the names of those `agents` that the user has given as baselines
+    pretrained_starts: Collection[str] = ()  # the pretrained agents from which any of `agents` was fine-tuned
     name_ending: str = ""  # see `ResultData.name_ending`
     progress: bool = True
 
@@ -119,10 +121,23 @@ class EvaluationJob:
         """Return the checkpoint of each training run, for those of these methods that come from run folders."""
         checkpoints = {}
         for name, runs in self.agents.items():
-            if infos := tuple(agent.checkpoint for agent in runs if agent.checkpoint is not None):
+            if infos := tuple(
+                replace(run.checkpoint, start_row=self._start_row(run)) for run in runs if run.checkpoint
+            ):
                 checkpoints[name] = infos
                 checkpoints |= {row: infos for row in self.search_rows(name) if row in method_names}
         return checkpoints
+
+    def _start_row(self, agent: Agent) -> str:
+        """Return the row that plays the weights from which an agent was fine-tuned; empty if there is none."""
+        init = agent.training_record.config.init if agent.training_record else None
+        if init is None or agent.is_initial:
+            return ""
+
+        pretrained_rows = [row for row, method in self.methods.items() if method.pretrained == init]
+        initial_rows = [row for row, method in self.methods.items() if method.kind == kinds.INITIAL]
+        rows = pretrained_rows if init in model_cards() else initial_rows
+        return next((row for row in rows if kinds.agent_of(row) == row), "")
 
     def objective_notes(self, method_names: Collection[str]) -> list[Note]:
         """Return a caution about any of these methods that were trained for another kind of objective."""
@@ -235,8 +250,14 @@ class EvaluationJob:
         problem = control_of(self.setting.problem)  # a variant's reward and features must not alter a baseline
         available = available_baselines(problem, [instance for _, instance in self.setting.instances])
 
+        name_by_row = choose_baselines(problem, available, self.against, self.setting.with_rivals)
+        if kinds.PRETRAINED in self.against.split(","):  # only a run's own start shows whether fine-tuning has helped
+            starts = [name for name, spec in available.items() if spec.pretrained in self.pretrained_starts]
+            starts = [name for name in starts if kinds.agent_of(name) == name]  # without their searches
+            name_by_row |= {name: name for name in starts if name not in name_by_row.values()}
+
         baselines = {}
-        for row, name in choose_baselines(problem, available, self.against, self.setting.with_rivals).items():
+        for row, name in name_by_row.items():
             spec = available[name]
             kind = kind_of(problem, name, spec)
             limit = np.inf if takes_one_pass(problem, name, spec) else self.seconds
