@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, SupportsInt, TypeAlias
 
 from allocenv.agents.acting.agent import Agent
-from allocenv.agents.config.overrides import PARAMS_PREFIX, read_overrides
+from allocenv.agents.config.overrides import PARAMS_PREFIX, distinct_settings, read_overrides
 from allocenv.agents.config.run import MAX_SEED
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.core import Problem
@@ -114,9 +114,14 @@ def train(
     if init is not None and not isinstance(init, str | os.PathLike):
         raise UserError(f"init: expected a name or a path, got {type(init).__name__}. Save the model first.")
 
+    start = {} if init is None else {"init": os.fspath(init)}
+    settings = distinct_settings([*read_overrides(overrides).items(), *start.items()])
+    if seed is not None and settings.get("seed", seed) != seed:
+        raise ArgumentError(f"`seed`: the seed is set twice, to {seed} and {settings['seed']}. Leave one of them out.")
+
     engine_options = EngineOptions(engine, address, processes)
     options = TrainOptions(
-        overrides=read_overrides(overrides) | ({} if init is None else {"init": os.fspath(init)}),
+        overrides=settings,
         seed=seed,
         seeds=seeds,
         planners_params=planners_params,
@@ -249,7 +254,8 @@ def evaluate(
             settings. A folder that holds an evaluation is refused. On a built-in problem, an interrupted one resumes.
         limit: the number of instances to use. A generated set draws more if needed, and keeps its first ones.
             Without a search, a generated `test` has at least 100 on a built-in problem, and up to 400 on yours.
-        reference: the baseline for paired differences; by default the best heuristic.
+        reference: the baseline for paired differences: one of the methods, `"naive"`, `"pretrained"`, or by default
+            `"heuristic"`, the best of them.
         seed: the first seed for randomised solvers.
         seeds: the number of seeds to run each method with on each instance.
         sampled: whether each two-stage agent also gets a row `NAME_sampled`, its best of many episodes in `seconds`.
@@ -539,7 +545,8 @@ def _agent_groups(agents: object) -> dict[str, list[Agent]]:
 
 
 def _all_params(params: Mapping[str, Any] | None, more_params: Mapping[str, Any]) -> dict[str, Any]:
-    return {key.removeprefix(PARAMS_PREFIX): value for key, value in {**(params or {}), **more_params}.items()}
+    settings = distinct_settings([*(params or {}).items(), *more_params.items()])
+    return {key.removeprefix(PARAMS_PREFIX): value for key, value in settings.items()}
 
 
 def _params_for_files(subject: Subject, problem: Any, given: Collection[str]) -> dict[str, Any]:

@@ -19,7 +19,7 @@ from allocenv.agents.registry import agent_class
 from allocenv.problems.registry import PROBLEMS, split_form
 from allocenv.utils.code.imports import import_path
 from allocenv.utils.display.spelling import closest_name, spelt_out
-from allocenv.utils.errors import UserError
+from allocenv.utils.errors import UserError, one_line
 
 PARAMS_PREFIX = "params."
 TABLES = ("params", "train_params", "train", "agent_params", "own_data")
@@ -30,9 +30,9 @@ def parse_assignments(assignments: Iterable[str]) -> dict[str, Any]:
     """Parse `key=value` strings into a dictionary. A value that is not a TOML literal is kept as a string.
 
     Raises:
-        ConfigError: an assignment has no key or no equals sign.
+        ConfigError: an assignment has no key or no equals sign, or a key is given twice.
     """
-    values = {}
+    settings = []
     for assignment in assignments:
         key, equals_sign, literal = assignment.partition("=")
         key = key.strip()
@@ -42,10 +42,27 @@ def parse_assignments(assignments: Iterable[str]) -> dict[str, Any]:
             )
 
         try:
-            values[key] = parse_value(literal)
+            settings.append((key, parse_value(literal)))
         except (ValueError, RecursionError):
-            values[key] = literal.strip()
+            settings.append((key, literal.strip()))
+    return distinct_settings(settings)
+
+
+def distinct_settings(settings: Iterable[tuple[str, Any]]) -> dict[str, Any]:
+    """Return (key, value) pairs as a dictionary. Raises UserError if a setting has two values, under any spelling."""
+    values: dict[str, Any] = {}
+    for key, value in settings:
+        for spelling in _spellings(key):
+            if spelling in values and values[spelling] is not value and to_plain(values[spelling]) != to_plain(value):
+                both = " and ".join(one_line(repr(each), 100) for each in (values[spelling], value))
+                raise UserError(f"{key.removeprefix(PARAMS_PREFIX)} is set twice, to {both}. Leave one of them out.")
+        values[key] = value
     return values
+
+
+def _spellings(key: str) -> list[str]:
+    name = key.removeprefix(PARAMS_PREFIX)
+    return [key] if name in TOP_LEVEL_KEYS else [name, PARAMS_PREFIX + name]
 
 
 def format_assignments(values: Mapping[str, Any]) -> tuple[str, ...]:
@@ -57,7 +74,7 @@ def read_overrides(overrides: Mapping[str, Any] | None) -> dict[str, Any]:
     """Return a caller's overrides `as_entries`. Raises UserError unless they are a dictionary or None."""
     if overrides is not None and not isinstance(overrides, Mapping):
         raise UserError(f"overrides: expected a dictionary such as {{'train.total_steps': 100}}, got {overrides!r}.")
-    return as_entries(overrides or {})
+    return distinct_settings(as_entries(overrides or {}).items())
 
 
 def as_entries(tables: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:

@@ -15,6 +15,7 @@ from torch import Tensor, nn
 
 from allocenv.agents.nn.initialisation import OwnWeights, build_with_own_weights, restore
 from allocenv.agents.nn.layers import DEFAULT_WIDTH
+from allocenv.agents.sb3.activation import validate_activation
 from allocenv.agents.sb3.extractor import SetExtractor
 from allocenv.agents.sb3.trial_pass import build_extractor
 from allocenv.utils.errors import UserError
@@ -46,6 +47,7 @@ class _SetExtractorMixin:
             raise UserError(f"PPO, A2C and TRPO need allocenv.SetPolicy, got {type(self).__name__}.")
         if kwargs.get("net_arch"):
             raise UserError(f"{type(self).__name__}: expected `width` in policy_kwargs, got net_arch.")
+        validate_activation(type(self).__name__, kwargs)
 
         self._own_weights: OwnWeights = {}
         extractor_class = kwargs.pop("features_extractor_class", SetExtractor)
@@ -75,7 +77,7 @@ class SetPolicy(_SetExtractorMixin, MaskableActorCriticPolicy):  # type: ignore[
         lr_schedule: the learning rate, as a function of the remaining progress.
         width: the number of units per hidden layer; pass it as `policy_kwargs={"width": 64}`.
         use_sde: has no effect. PPO, A2C and TRPO pass it, but it applies only to continuous actions.
-        kwargs: further arguments of Stable-Baselines3's policy, such as `optimizer_class`, except `net_arch`.
+        kwargs: further arguments of Stable-Baselines3's policy, except `net_arch` and `activation_fn`.
 
     Raises:
         UserError: the environment's actions are pairs, which cannot be masked exactly.
@@ -115,7 +117,7 @@ class SetQPolicy(_SetExtractorMixin, DQNPolicy):
         lr_schedule: the learning rate, as a function of the remaining progress.
         width: the number of units per hidden layer; pass it as `policy_kwargs={"width": 64}`.
         use_sde: leave it out. Only PPO, A2C and TRPO pass it, and they need `SetPolicy`.
-        kwargs: further arguments of Stable-Baselines3's policy, such as `optimizer_class`, except `net_arch`.
+        kwargs: further arguments of Stable-Baselines3's policy, except `net_arch` and `activation_fn`.
     """
 
     def make_q_net(self) -> QNetwork:
@@ -133,7 +135,7 @@ class SetQuantilePolicy(_SetExtractorMixin, QRDQNPolicy):  # type: ignore[misc]
         lr_schedule: the learning rate, as a function of the remaining progress.
         width: the number of units per hidden layer; pass it as `policy_kwargs={"width": 64}`.
         use_sde: leave it out. Only PPO, A2C and TRPO pass it, and they need `SetPolicy`.
-        kwargs: further arguments of Stable-Baselines3's policy, such as `optimizer_class`, except `net_arch`.
+        kwargs: further arguments of Stable-Baselines3's policy, except `net_arch` and `activation_fn`.
     """
 
     def make_quantile_net(self) -> QuantileNetwork:

@@ -45,12 +45,13 @@ def evaluate_episodes(
     instances or on rewards that depend on test data.
     """
     problems_or_runs = [context.info_name or "", *(others or [])]
+    options.validate_single_path("--instances", instances, problems_or_runs)
 
     results = allocenv.evaluate(
         problems_or_runs,
         _parse_agents(agent) if agent else None,
         against=against,
-        instances=options.single_path("--instances", instances, problems_or_runs),
+        instances=instances,
         seconds=seconds,
         out=out,
         limit=limit,
@@ -72,27 +73,23 @@ def evaluate_episodes(
 
     evaluations = [results] if isinstance(results, allocenv.Results) else list(results.problems.values())
     if folders := [out] if out else [each.folder for each in evaluations if each.folder]:
-        typer.echo(f"Charts and details: {_compare_command(folders, problems_or_runs, limit is not None)}")
+        typer.echo(f"Charts and details: {_compare_command(folders, problems_or_runs)}")
 
     if any(map(_has_invalid_results, evaluations)):
         raise typer.Exit(1)
 
 
-def _compare_command(saved: Sequence[Path], problems_or_runs: Sequence[str], is_limited: bool) -> str:
-    """Return the command for a report of the results. It names the runs too, which have the learning curves."""
+def _compare_command(saved: Sequence[Path], problems_or_runs: Sequence[str]) -> str:
+    """Return the command for a report of the results. It names the runs too, which have the learning curves.
+
+    The results are named even if they lie among those runs, since `compare` might prefer a larger evaluation there.
+    """
     from allocenv.agents.config.commands import program_words
-    from allocenv.agents.files.runs import find_runs, is_run
+    from allocenv.agents.files.runs import find_runs
     from allocenv.evaluation.inputs.from_runs import names_runs
 
     folders = [name for name in problems_or_runs if names_runs(name) and find_runs(Path(name))]
-    parents = [Path(name).resolve() for name in folders if not is_run(Path(name))]
-
-    def needs_naming(path: Path) -> bool:
-        if not any(map(path.resolve().is_relative_to, parents)):
-            return True
-        return is_limited and len(list(path.parent.iterdir())) > 1  # `compare` would prefer a larger evaluation
-
-    return command_line(*program_words(), "compare", *filter(needs_naming, saved), *folders)
+    return command_line(*program_words(), "compare", *saved, *folders)
 
 
 def _has_invalid_results(results: "allocenv.Results") -> bool:

@@ -10,7 +10,8 @@ import typer.core
 from allocenv.cli.commands import Command, commands_of
 from allocenv.cli.evaluate import evaluate_episodes
 from allocenv.cli.placeholders import set_placeholders
-from allocenv.problems.registry import PROBLEMS, REGISTRY, split_form
+from allocenv.cli.repeated import merge_repeated
+from allocenv.problems.registry import PROBLEMS, REGISTRY, problem_hint, split_form
 from allocenv.tools.registry import validate_can_plan
 
 HELP_SECTIONS = {
@@ -32,12 +33,18 @@ HELP_SECTIONS = {
 
 
 class _Group(typer.core.TyperGroup):
-    """A group whose commands show our placeholders in their help."""
+    """A group whose commands show our placeholders in their help, and lose no option that is given twice."""
 
     def __init__(self, **arguments: Any) -> None:
         super().__init__(**arguments)
         for command in self.commands.values():
             set_placeholders(command)
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        name, command, words = super().resolve_command(ctx, args)
+        if command is None or isinstance(command, _Group) or ctx.resilient_parsing:
+            return name, command, words
+        return name, command, merge_repeated(command, words)
 
 
 class MainGroup(_Group):
@@ -113,7 +120,7 @@ class EvaluateGroup(ProblemGroup):
         if not ctx.resilient_parsing and self.get_command(ctx, name) is None:
             ctx.fail(
                 f"Expected a problem ({', '.join(REGISTRY)}) or a folder that `allocenv train` has written, "
-                f"such as runs; got {name!r}, but there is no such folder here."
+                f"such as runs; got {name!r}, but there is no such folder here{problem_hint(name)}."
             )
         return super().resolve_command(ctx, args)
 

@@ -7,6 +7,7 @@ from typing import Annotated, Any
 
 import typer
 
+from allocenv.problems.registry import built_in_names
 from allocenv.utils.errors import UserError
 
 AGENT_SOURCES = (
@@ -42,7 +43,10 @@ Details = Annotated[
     bool, typer.Option("--details", help="Also print the scores, the times, the problem's own metrics and all notes.")
 ]
 Reference = Annotated[
-    str | None, typer.Option(help="The method that all others are compared with (default: the best heuristic).")
+    str | None,
+    typer.Option(
+        help="The method that all others are compared with, or naive, heuristic or pretrained (default: heuristic)."
+    ),
 ]
 
 # Options for evaluating on environment episodes
@@ -54,7 +58,7 @@ AGENTS_HELP = (
 
 Agents = Annotated[list[str] | None, typer.Option("--agent", help=AGENTS_HELP)]
 Instances = Annotated[
-    list[str] | None,  # so that a second one is refused, and not ignored
+    str | None,
     typer.Option(
         help="An instance set from `allocenv list PROBLEM` (default: test), or your own: a file, a folder, or "
         "module:name."
@@ -90,27 +94,39 @@ BeamWidth = Annotated[int | None, typer.Option(min=1, help="As --beam, with this
 
 
 def parse_settings(
-    assignments: list[str] | None, columns: str | None = None, file_format: str | None = None
+    assignments: list[str] | None, columns: str | None = None, file_format: str | None = None, steps: int | None = None
 ) -> dict[str, Any]:
-    """Return the values of `--set` by key, with the parameters for which `--columns` and `--format` stand."""
-    from allocenv.agents.config import parse_assignments  # `--help` stays fast
+    """Return the values of `--set` by key, with those for which `--columns`, `--format` and `--steps` stand.
 
-    reading_params = {"params.columns": columns, "params.format": file_format}
-    return parse_assignments(assignments or []) | {key: value for key, value in reading_params.items() if value}
-
-
-def single_path(option: str, paths: Sequence[str] | None, arguments: Sequence[str] = ()) -> str | None:
-    """Return an option's value, if it was given. Raises UserError if it has several.
-
-    Of `*.csv`, a shell gives only the first file to the option, and the others to the command's `arguments`.
+    Raises:
+        UserError: a setting is given twice.
     """
-    if not paths:
-        return None
+    from allocenv.agents.config.overrides import distinct_settings, parse_assignments  # `--help` stays fast
 
-    data_suffixes = {Path(path).suffix for path in paths if os.path.isfile(path)} - {".toml"}
-    paths = [*paths, *(name for name in arguments if os.path.isfile(name) and Path(name).suffix in data_suffixes)]
+    short_forms = {"params.columns": columns, "params.format": file_format, "train.total_steps": steps}
+    given = {key: value for key, value in short_forms.items() if value}
+    return distinct_settings([*parse_assignments(assignments or []).items(), *given.items()])
 
-    if len(paths) > 1:
+
+def validate_single_path(option: str, path: str | None, arguments: Sequence[str]) -> None:
+    """Raise UserError if a command's arguments include further data for an option.
+
+    Of a pattern such as `week*`, a shell gives only the first match to the option, and the others to the command.
+    """
+    if path is None or len(arguments) < 2 or not os.path.exists(path):
+        return
+
+    if other := next(filter(_is_data, arguments), None):
         advice = "Put your files into one folder, and name that"
-        raise UserError(f"{option} takes one path, but got {paths[0]} and {paths[1]}. {advice}.")
-    return paths[0]
+        raise UserError(f"{option} takes one path, but got {path} and {other}. {advice}.")
+
+
+def _is_data(argument: str) -> bool:
+    """Return whether an argument is an existing path, but neither a problem, a config, an agent nor holds runs."""
+    from allocenv.agents.files.runs import find_runs  # `--help` stays fast
+    from allocenv.agents.files.sources import find_agent_files
+
+    path = Path(argument)
+    if not path.exists() or path.suffix == ".toml" or argument in built_in_names():
+        return False
+    return find_agent_files(argument) is None and not find_runs(path)

@@ -6,7 +6,16 @@ from typing import Annotated
 import typer
 
 import allocenv
-from allocenv.cli.options import Address, Columns, Engine, Format, Overrides, Processes, parse_settings, single_path
+from allocenv.cli.options import (
+    Address,
+    Columns,
+    Engine,
+    Format,
+    Overrides,
+    Processes,
+    parse_settings,
+    validate_single_path,
+)
 from allocenv.utils.display.console import report_console
 from allocenv.utils.display.shell import command_line
 
@@ -26,7 +35,7 @@ def train_command(
         ),
     ],
     input: Annotated[
-        list[str] | None,
+        str | None,
         typer.Option(
             metavar="PATH",
             help="Your own file or folder. The pretrained agent is fine-tuned on one part and tested on the rest.",
@@ -76,14 +85,13 @@ def train_command(
     Several runs, a PPO with --widen, and cma_es use the cores of this machine, or with `--engine ray` those of a
     cluster. The weights do not depend on where they run, and a run may resume elsewhere.
     """
-    settings = parse_settings(overrides, columns, file_format)
-    if steps is not None:
-        settings["train.total_steps"] = steps
+    settings = parse_settings(overrides, columns, file_format, steps)
+    validate_single_path("--input", input, configs)
 
     try:
         result = allocenv.train(
             configs,
-            input=single_path("--input", input, configs),
+            input=input,
             seed=seed,
             seeds=seeds,
             init=init,
@@ -115,7 +123,7 @@ def _print_next_step(result: "allocenv.TrainResult", out: Path) -> None:
     for name, of_problem in result.problems.items():
         folders = [run.folder for run in of_problem.runs]
         if name in result.evaluations and (saved := result.evaluations[name].folder):
-            commands.append(["compare", saved.parents[1]])
+            commands.append(["compare", saved, saved.parents[1]])
         elif reason := of_problem.best.data.why_untestable:
             typer.echo(f"No verdict, since {reason}. Replace {OTHER_DATA} below with your test data.")
             commands.append(["evaluate", *_paths_of(folders, out), "--instances", OTHER_DATA])

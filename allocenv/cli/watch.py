@@ -28,8 +28,7 @@ def watch_command(
     if out is not None and out.suffix.lower() != ".gif":
         raise UserError(f"--out: expected a file name that ends in .gif, got {out}.")
 
-    source = options.single_path("--instances", instances)
-    animation = allocenv.watch(problem, agent, instances=source, params=options.parse_settings(set_))
+    animation = allocenv.watch(problem, agent, instances=instances, params=options.parse_settings(set_))
     file = out or DEFAULT_FOLDER / f"{_NOT_IN_FILE_NAME.sub('-', animation.name)}.gif"
     animation.save(file)
     print_lines(report_console(), [animation.caption, f"Written: {file}"])

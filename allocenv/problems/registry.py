@@ -144,7 +144,7 @@ class _ProblemClasses(Mapping[str, type[Problem]]):
             UserError: the name is unknown, or the class cannot be imported or is not a problem.
         """
         if name not in self:
-            hint = did_you_mean(name, REGISTRY)
+            hint = problem_hint(name)
             raise UserError(f"Expected a problem, one of {', '.join(REGISTRY)} or module:Class; got {name!r}{hint}.")
         return self[name]
 
@@ -200,6 +200,30 @@ def form_name(problem: str, params: Mapping[str, Any]) -> str:
     forms = _forms(built_in(PROBLEMS[problem])) if problem in PROBLEMS else {}
     endings = (ending for ending, form_params in forms.items() if form_params.items() <= params.items())
     return problem + next(endings, "")
+
+
+def problem_of_env_id(env_id: str) -> str | None:
+    """Return the problem or form behind a Gymnasium id of any version, with or without its namespace."""
+
+    def bare(name: str) -> str:
+        return re.sub(r"-v[0-9]+$", "", name.removeprefix("allocenv/")).casefold()
+
+    for problem, entry in REGISTRY.items():
+        env_names = {problem: entry.env_name} | {
+            f"{problem}/{name}": form.env_name for name, form in entry.forms.items()
+        }
+        for name, env_name in env_names.items():
+            if bare(env_name) == bare(env_id):
+                return name
+    return None
+
+
+def problem_hint(name: str) -> str:
+    """Return a hint such as ` (did you mean `vm`?)` for a misspelt problem or a Gymnasium id; empty without one."""
+    problem = problem_of_env_id(name)
+    if problem is None or name in built_in_names():
+        return did_you_mean(name, REGISTRY)
+    return f" (that is a Gymnasium id; did you mean `{problem}`?)"
 
 
 def built_in_names() -> list[str]:

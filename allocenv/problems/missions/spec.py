@@ -11,7 +11,7 @@ from allocenv.core.reporting.report import Baselines, Report
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.instances.sets import INSTANCE_SETS, VERSION
-from allocenv.problems.missions.problem import Missions
+from allocenv.problems.missions.problem import FILE_SETTINGS, Missions
 from allocenv.problems.missions.readers.aircraft import AIRCRAFT_SETS
 from allocenv.problems.missions.solvers.registry import DESCRIPTIONS, solvers_for
 from allocenv.utils.notes import Note, merge_notes
@@ -38,6 +38,11 @@ def tasks_of(mission: MissionInstance) -> list[list[float]]:
     return rows
 
 
+def stated_params(problem: Missions) -> set[str]:
+    """Return the settings for which any of the files has a value."""
+    return {name for mission in problem.missions for name in mission.stated_settings if name in FILE_SETTINGS}
+
+
 def notes(problem: Missions, missions: Sequence[MissionInstance]) -> list[Note]:
     """Return what was assumed in reading the files, such as their speed."""
     return merge_notes([mission.notes for mission in missions], lambda text, files: f"In {files}, {text}.")
@@ -51,7 +56,7 @@ SPEC = ProblemSpec(
     instance_set_version=VERSION,
     n_validation_instances=128,
     origins=dict.fromkeys(AIRCRAFT_SETS, origin.REAL),
-    own_data=OwnData(split_missions, parts=tasks_of, parts_name="tasks"),
+    own_data=OwnData(split_missions, parts=tasks_of, parts_name="tasks", stated_params=stated_params),
     report=Report(
         baselines=lambda problem: BASELINES,
         published=lambda mission: mission.published,

@@ -6,6 +6,7 @@ import numpy as np
 
 from allocenv.core.instances.own_data import DataSplit, OwnData, split_folder
 from allocenv.problems.task.instance import NO_RULES, TaskInstance
+from allocenv.problems.task.instances.files import stated_rules
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.report import describe_rules
 from allocenv.utils.hashing import fingerprint
@@ -32,4 +33,9 @@ def tasks_of(instance: TaskInstance) -> list[list[float]]:
     return rows
 
 
-OWN_DATA = OwnData(split=split, checksums=checksums, parts=tasks_of, parts_name="tasks")
+def stated_params(problem: TaskAllocation) -> set[str]:
+    """Return the rules for which any of the files has a value."""
+    return {name for instance in problem.file_instances for name in stated_rules(instance)}
+
+
+OWN_DATA = OwnData(split=split, checksums=checksums, parts=tasks_of, parts_name="tasks", stated_params=stated_params)

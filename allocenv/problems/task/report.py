@@ -9,7 +9,7 @@ from allocenv.core.instances.supply import is_supplied
 from allocenv.core.reporting.report import Baselines, OwnTable, Report
 from allocenv.core.reporting.rows import Column, Row, methods_of
 from allocenv.problems.task.instance import TaskInstance, find_impossible_tasks
-from allocenv.problems.task.instances.files import ASSUMED_HORIZON
+from allocenv.problems.task.instances.files import ASSUMED_HORIZON, stated_rules
 from allocenv.problems.task.instances.room import SAFETY_FACTOR, max_actions, needed_room
 from allocenv.problems.task.params import DEFAULT_PRESET, PLAIN
 from allocenv.problems.task.problem import MAX_STEP_LIMIT, TaskAllocation
@@ -69,7 +69,7 @@ def outside_training(problem: TaskAllocation, training_params: Mapping[str, Any]
 
 
 def describe_rules(problem: TaskAllocation, instances: Sequence[TaskInstance]) -> list[Note]:
-    """Return a note on the rules under which files are played, with what was assumed. Other instances need none."""
+    """Return notes on the rules under which files are played, with what was assumed. Others need none."""
     if not any(instance.is_from_file for instance in instances):
         return []
 
@@ -88,7 +88,21 @@ def describe_rules(problem: TaskAllocation, instances: Sequence[TaskInstance]) -
     ]
     if clauses:
         text += f" Assumed: {'; '.join(clauses)}. A file or --set can state `horizon`, `speed` and `decay`."
-    return [Note(text, Weight.SETTING)]
+    return [Note(text, Weight.SETTING), *_override_notes(problem, instances)]
+
+
+def _override_notes(problem: TaskAllocation, instances: Sequence[TaskInstance]) -> list[Note]:
+    """Return a note on each parameter that takes the place of another value in a file."""
+    overridden = {
+        name: value
+        for instance in instances
+        for name, value in stated_rules(instance).items()
+        if name != "preset" and getattr(problem, name) not in (None, value)  # the note on the rules names the preset
+    }
+    return [
+        Note(f"{name}={getattr(problem, name):g} overrides what the files state, such as {value:g}.", Weight.SETTING)
+        for name, value in overridden.items()
+    ]
 
 
 def table(problem: TaskAllocation, instances: Mapping[str, TaskInstance], rows: Sequence[Row]) -> OwnTable:

@@ -143,9 +143,9 @@ def parse_columns(text: str | None, fields: Sequence[str], example: str) -> dict
     """Parse `--columns` into a mapping from our fields to a file's columns. The `example` shows users a valid text.
 
     Raises:
-        UserError: the text is malformed or names an unknown field.
+        UserError: the text is malformed, names an unknown field, or gives a field two columns.
     """
-    column_of = {}
+    column_of: dict[str, str] = {}
     for assignment in text.split(",") if text else ():
         field, _, column = assignment.strip().partition("=")
         if field not in fields or not column:
@@ -153,5 +153,7 @@ def parse_columns(text: str | None, fields: Sequence[str], example: str) -> dict
                 f"--columns: expected FIELD=COLUMN, such as {example}, with FIELD one of "
                 f"{', '.join(fields)}; got {one_line(assignment.strip(), 60)!r}."
             )
-        column_of[field] = column
+        if column_of.setdefault(field, column) != column:
+            both = one_line(f"{column_of[field]} and {column}", 100)
+            raise UserError(f"--columns: {field} is given twice, as {both}. Leave one of them out.")
     return column_of

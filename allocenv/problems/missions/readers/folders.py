@@ -13,6 +13,7 @@ from allocenv.utils.files.folders import list_data, validate_distinct
 from allocenv.utils.files.io import missing_file
 from allocenv.utils.files.names import distinct_names
 from allocenv.utils.hashing import fingerprint
+from allocenv.utils.notes import Note, Weight
 
 # Two tables form one mission if their names differ only in these words: monday_entities.csv and monday_tasks.csv.
 ENTITIES_WORD = "entities"
@@ -47,14 +48,27 @@ def read_missions(
     missions = []
     for paths, label in zip(all_paths, labels, strict=True):
         file = read_mission_file(paths.main, paths.tasks, carry)
+        stated_settings = tuple(file.settings)
+        override_notes = _override_notes(file.settings, settings)
         file.settings.update(settings)
 
         mission = to_routing_mission(file)
         task_names = tuple(task["id"] for task in mission.tasks)
-        missions.append(MissionInstance(mission.problem, label, notes=mission.notes, task_names=task_names))
+        notes = (*override_notes, *mission.notes)
+        missions.append(
+            MissionInstance(mission.problem, label, notes=notes, stated_settings=stated_settings, task_names=task_names)
+        )
 
     validate_distinct(main_files, map(fingerprint, missions))
     return tuple(missions)
+
+
+def _override_notes(stated: Mapping[str, object], settings: Mapping[str, object]) -> list[Note]:
+    return [
+        Note(f"{name}={value} overrides the file's own value", Weight.SETTING)
+        for name, value in settings.items()
+        if stated.get(name, value) != value
+    ]
 
 
 def _missions_in(source: Path, task_table: Path | None) -> list[MissionPaths]:

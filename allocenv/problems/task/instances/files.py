@@ -49,12 +49,18 @@ def read_instance(path: str, overrides: Rules = NO_RULES) -> TaskInstance:
     _validate_supported(file)
 
     start = _start_time(file)
-    rules = _stated_rules(file, start)
+    rules = _read_rules(file, start)
     instance = replace(_build(file, start), rules=rules, assumptions=(ASSUMED_START,) if start else ())
 
     if (overrides.preset or rules.preset) != PLAIN:
         return instance
     return _with_plain_defaults(instance, overrides, has_slots="slots" in file.settings)
+
+
+def stated_rules(instance: TaskInstance) -> dict[str, object]:
+    """Return the rules that an instance's file has, by parameter. A file that names no preset has the plain rules."""
+    rules = instance.rules._replace(horizon=None) if ASSUMED_HORIZON in instance.assumptions else instance.rules
+    return {name: value for name, value in rules._asdict().items() if value is not None}
 
 
 def _start_time(file: "MissionFile") -> float:
@@ -68,7 +74,7 @@ def _start_time(file: "MissionFile") -> float:
     return float(first["arrival"])
 
 
-def _stated_rules(file: "MissionFile", start: float) -> Rules:
+def _read_rules(file: "MissionFile", start: float) -> Rules:
     """Return the file's rules, with the horizon counted from the `start`."""
     settings = file.settings
     preset = settings.get("preset", PLAIN)
