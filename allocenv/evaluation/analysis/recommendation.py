@@ -7,9 +7,10 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from allocenv.core.reporting.statistics import MIN_EQUAL_DIFFERENCES, TIE_TOLERANCE, difference_interval
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.result_data import ResultData
-from allocenv.evaluation.analysis.summary import MethodSummary, difference_between, summarize
+from allocenv.evaluation.analysis.summary import MethodSummary, difference_between, independent_differences, summarize
 from allocenv.utils.notes import Weight, with_weight
 
 MIN_GAIN = 0.01  # a smaller relative gain is not worth a more laborious method
@@ -80,8 +81,27 @@ def has_significant_lead(results: ResultData, first: MethodSummary, second: Meth
 def may_gain(results: ResultData, first: MethodSummary, second: MethodSummary) -> bool:
     """Return whether the first method leads significantly, or the interval leaves room for a lead of `MIN_GAIN`."""
     difference = difference_between(results, first.method, second.method)
-    largest_lead = -difference.low if results.n_independent > 1 else math.inf
-    return difference.high < 0 or largest_lead > MIN_GAIN * abs(second.objective.mean)
+    if results.n_independent < 2 or difference.high < 0:
+        return True
+    if difference.low > 0:
+        return False
+
+    largest_lead = max(-difference.low, _largest_lead_without_ties(results, first.method, second.method))
+    return largest_lead > MIN_GAIN * abs(second.objective.mean)
+
+
+def _largest_lead_without_ties(results: ResultData, first: str, second: str) -> float:
+    """Return the lead for which a small sample leaves room if its exact ties are set aside; -inf for a larger one.
+
+    Ties are common where the objective is a count. A few of them make an interval narrow, but say nothing about the
+    instances on which the methods do differ.
+    """
+    differences = independent_differences(results, first, second)
+    if len(differences) >= MIN_EQUAL_DIFFERENCES:
+        return -math.inf
+
+    untied = differences[abs(differences) > TIE_TOLERANCE]
+    return -difference_interval(untied).low if len(untied) else math.inf
 
 
 def _open_rivals(results: ResultData, rivals: Sequence[MethodSummary], method: MethodSummary) -> list[MethodSummary]:

@@ -37,7 +37,7 @@ class ResultData:
     bounds: Mapping[str, float] = field(default_factory=dict)  # instance -> an objective that no plan can beat
     best_known: Mapping[str, float] = field(default_factory=dict)  # instance -> its cost from `Report.best_known`
     fingerprints: Mapping[str, str] = field(default_factory=dict)  # instance -> content hash
-    sources: Mapping[str, str] = field(default_factory=dict)  # instance -> the recording that it was cut from, if any
+    sources: Mapping[str, str] = field(default_factory=dict)  # instance -> its recording, or that of its near copy
     params: Mapping[str, Any] = field(default_factory=dict)  # the problem's parameters that differ from the defaults
     provenance: Mapping[str, Any] = field(default_factory=dict)
     pictures: Mapping[str, str] = field(default_factory=dict)  # name of a PNG file beside the results -> caption

@@ -302,7 +302,7 @@ def _summarize_method(results: ResultData, method: str, reference: str, scale: S
         difference=difference,
         is_compared=is_compared,
         verdict=verdict(difference) if has_verdict else None,
-        win_rate=win_rate(_paired_differences(results, method, reference)),
+        win_rate=win_rate(independent_differences(results, method, reference)),
         gap=mean_gap(method_gaps),
         gap_iqm=float(interquartile_mean(existing_gaps, axis=0)) if len(existing_gaps) else math.nan,
         best_fraction=float(np.mean(valid & (is_best | (method_gaps <= GAP_TOLERANCE)))),
@@ -326,7 +326,7 @@ def _needed_more_time(results: ResultData, row: Row) -> bool:
 
 def difference_between(results: ResultData, method: str, other: str) -> Interval:
     """Return a method's mean cost minus another's. It has to hold on other instances, and for other training runs."""
-    difference = difference_interval(_paired_differences(results, method, other))
+    difference = difference_interval(independent_differences(results, method, other))
     if method == other:
         return difference
     return difference.widened(margin_over_trainings(results, method, other))
@@ -334,10 +334,11 @@ def difference_between(results: ResultData, method: str, other: str) -> Interval
 
 def has_interval(results: ResultData, method: str, other: str) -> bool:
     """Return whether the difference between two methods has been measured more than once."""
-    return len(_paired_differences(results, method, other)) > 1
+    return len(independent_differences(results, method, other)) > 1
 
 
-def _paired_differences(results: ResultData, method: str, other: str) -> Array:
+def independent_differences(results: ResultData, method: str, other: str) -> Array:
+    """Return a method's costs minus another's, with one for each of the `independent_values`."""
     differences = paired_differences(values_by_instance(results, method), values_by_instance(results, other))
     return independent_values(results, differences)
 

@@ -9,7 +9,6 @@ from typing import Any, NamedTuple, TypeAlias
 
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config import build_problem
-from allocenv.agents.data.similarity import largest_share, sketch_of
 from allocenv.core import Instance, Problem
 from allocenv.core.instances.instance_sets import (
     SAMPLED_SETS,
@@ -35,6 +34,7 @@ from allocenv.core.instances.supply import (
 )
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.room import with_room_for
+from allocenv.evaluation.inputs.near_copies import find_near_copies, near_copy_cautions
 from allocenv.problems.origins import origin_of
 from allocenv.problems.registry import (
     PROBLEMS,
@@ -85,6 +85,7 @@ class Setting(NamedTuple):
     origin: str = ""  # where the instances come from, such as `synthetic data`
     n_for_verdict: int = 0  # to how many instances a generated test set is extended if no search has to play them
     with_rivals: bool = False  # whether the problem's best heuristic was tuned for another setting; see `scale_methods`
+    originals: Mapping[str, str] = {}  # near copy -> the instance with which it counts as one
 
     @property
     def is_generated(self) -> bool:
@@ -170,8 +171,9 @@ def choose_setting(
     notes = _parameter_notes(problem_name, all_params)
     notes += validated_notes(spec_of(problem).report.notes(problem, instance_list), "Report.notes")
     is_users_data = set_name in SAMPLED_SETS and _reads_users_files(problem)
-    if is_users_data:
-        notes += _similarity_cautions(problem, labelled_instances)
+    own_data = spec_of(problem).own_data
+    originals = find_near_copies(labelled_instances, own_data) if is_users_data else {}
+    notes += near_copy_cautions(originals, len(instance_list), own_data)
     if limit is not None and len(instance_list) < limit:
         notes.append(
             Note(f"The limit is {limit} instances, but this set has only {len(instance_list)}.", Weight.SETTING)
@@ -200,6 +202,7 @@ def choose_setting(
         origin=origin,
         n_for_verdict=_size_for_verdict(resized_problem, instance_list[0]) if may_extend else 0,
         with_rivals=with_rivals,
+        originals=originals,
     )
 
 
@@ -341,27 +344,6 @@ def _parameter_notes(problem_name: str, params: Mapping[str, Any]) -> list[Note]
     _, form_params = split_form(problem_name)
     other_params = {name: value for name, value in params.items() if name not in (*form_params, "source")}
     return [Note(f"Parameters: {_format_params(other_params)}.", Weight.SETTING)] if other_params else []
-
-
-def _similarity_cautions(problem: Problem, instances: Sequence[tuple[str, Instance]]) -> list[Note]:
-    """Return a caution if some instances are nearly equal, since the intervals take them as independent."""
-    own_data = spec_of(problem).own_data
-
-    copies = []
-    sketches: list[str] = []
-    for label, instance in instances:
-        parts = list(own_data.parts(instance))
-        if largest_share(parts, sketches) >= own_data.near_copy_share:
-            copies.append(label)
-        sketches.append(sketch_of(parts, own_data.sketch_size))
-
-    if not copies:
-        return []
-    text = (
-        f"{len(copies)} of these {len(instances)} instances, such as {copies[0]}, share many of their "
-        f"{own_data.parts_name} with an earlier one. The intervals take them as independent, and so are too narrow."
-    )
-    return [Note(text, Weight.CAUTION)]
 
 
 def _training_notes(problem: Problem, agent_groups: Mapping[str, Sequence[Agent]]) -> list[Note]:

@@ -32,9 +32,13 @@ def split_missions(problem: Missions) -> DataSplit:
 
 
 def tasks_of(mission: MissionInstance) -> list[list[float]]:
-    """Return the place, the needs, the duration and the value of each task."""
+    """Return the place, the needs, the duration and the value of each task.
+
+    Where a table of travel times stands in for the places, a task's place is the time from the first depot.
+    """
     routing = mission.routing
-    rows: list[list[float]] = np.column_stack([routing.task_xy, routing.need, routing.duration, routing.value]).tolist()
+    places = routing.task_xy if routing.task_xy.any() else routing.travel_times[routing.depots[0], : routing.n_tasks]
+    rows: list[list[float]] = np.column_stack([places, routing.need, routing.duration, routing.value]).tolist()
     return rows
 
 

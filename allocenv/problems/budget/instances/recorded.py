@@ -14,7 +14,6 @@ from allocenv.problems.budget.instances.pool import CORRECT, N_LENGTHS, N_STAGES
 from allocenv.problems.budget.reward import GRPO_GROUP
 from allocenv.utils.display.log import warn_once
 from allocenv.utils.display.spelling import did_you_mean
-from allocenv.utils.errors import InputError
 from allocenv.utils.files.io import FileVersion, missing_file
 from allocenv.utils.files.paths import data_file
 from allocenv.utils.hashing import checksum
@@ -70,16 +69,11 @@ def load_log(name: str, columns: str | None = None) -> SimulatedLog:
 
 @lru_cache(maxsize=4)  # a training builds its problem many times
 def _simulate_log(version: FileVersion, columns: str | None) -> SimulatedLog:
-    from allocenv.problems.budget.readers.history import read_history
+    from allocenv.problems.budget.readers.history import read_log
 
-    history = read_history(version.path, columns)
+    history = read_log(version.path, columns)
     for note in history.notes:  # an environment or a training has no table below which they could stand
         warn_once(str(note))
-
-    if np.median(np.bincount(history.prompt, history.rollouts)) < 2:
-        reason = "which cannot show how often a group has both correct and wrong rollouts"
-        advice = "Log every rollout of a group, under the same prompt id"
-        raise InputError.saying(str(version.path), f"most prompts have a single rollout, {reason}. {advice}")
 
     source = _source_numbers(history.sources)
     prompts = _outcomes_by_prompt(history)

@@ -97,6 +97,20 @@ class RolloutHistory(NamedTuple):
         return bool(len(lengths) > 0 and lengths.all())
 
 
+def read_log(path: str | os.PathLike[str], columns: str | None = None) -> RolloutHistory:
+    """Read a user's log as `read_history` does, and check that it can show what groups yield. All commands call this.
+
+    Raises:
+        InputError: the log is invalid, or most of its prompts have a single rollout.
+    """
+    history = read_history(path, columns)
+    if np.median(np.bincount(history.prompt, history.rollouts)) < 2:
+        reason = "which cannot show how often a group has both correct and wrong rollouts"
+        advice = "Log every rollout of a group, under the same prompt id"
+        raise InputError.saying(os.fspath(path), f"most prompts have a single rollout, {reason}. {advice}")
+    return history
+
+
 def read_history(path: str | os.PathLike[str], columns: str | None = None) -> RolloutHistory:
     """Read a history from a file, or from all files in a folder.
 

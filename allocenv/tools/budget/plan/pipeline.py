@@ -7,7 +7,7 @@ from pathlib import Path
 
 from rich.console import Console
 
-from allocenv.problems.budget.readers.history import RolloutHistory, read_history
+from allocenv.problems.budget.readers.history import RolloutHistory, read_log
 from allocenv.tools.budget.allocator.allocator import DEFAULT_MIN_SHARE, VALUE_PER_TOKEN
 from allocenv.tools.budget.plan import report
 from allocenv.tools.budget.plan.files import plan_to_csv, plan_to_json
@@ -80,7 +80,7 @@ def plan_budget(
         PLAN_FILES.validate_folder(Path(out))
 
     on_progress(f"reading {source}")
-    history = read_history(source, columns)
+    history = read_log(source, columns)
     on_progress(f"learning from {len(history.prompt):,} visits")
     planned = make_plan(history, options)
 
