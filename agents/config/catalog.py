@@ -7,6 +7,7 @@ from pathlib import Path
 
 from allocenv.agents.config.toml import read_toml
 from allocenv.agents.registry import AGENTS
+from allocenv.problems.registry import problem_of_env_id
 from allocenv.utils.errors import InputError
 
 # `configs` is a sibling of `agents`, both in the repository and in the installed package.
@@ -50,6 +51,9 @@ def _suggestion(path: Path) -> str:
     name = path.with_suffix("").as_posix().removeprefix("configs/")
     if name in names:
         return f"nearest: {name}"
+
+    if problem := problem_of_env_id(path.as_posix()) or problem_of_env_id(path.parent.as_posix()):
+        return f"that is a Gymnasium id, and its problem is called {problem}"
 
     if "," in name and "/" not in name:
         return f"separate problems with spaces, as in: {name.replace(',', ' ')}"

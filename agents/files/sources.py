@@ -5,6 +5,7 @@ from typing import Literal, NamedTuple
 
 from allocenv.agents.files.model_cards import model_cards, weights_file
 from allocenv.agents.files.runs import CHECKPOINTS_FOLDER, find_runs, is_run
+from allocenv.problems.registry import built_in_names, form_name, problem_of_env_id
 from allocenv.utils.display.spelling import did_you_mean
 
 
@@ -46,6 +47,10 @@ def source_hint(source: str) -> str:
 
     if Path(f"{path}.zip").is_file():  # loading a .zip can run code, so the extension is never added implicitly
         return f" (did you mean `{path}.zip`?)"
+
+    problem = source if source in built_in_names() else problem_of_env_id(source)
+    if problem and (names := _pretrained_for(problem)):
+        return f"; that is a problem, and its pretrained agents are {', '.join(names)}"
     if path.exists():
         return ""
 
@@ -53,3 +58,9 @@ def source_hint(source: str) -> str:
     if full_names := [name for name in model_cards() if name.partition("_")[2] == source]:
         return f"; the pretrained agents of that name are {', '.join(full_names)}"
     return f"; there is no such file{did_you_mean(str(path), model_cards())}"
+
+
+def _pretrained_for(problem: str) -> list[str]:
+    """Return the pretrained agents that were trained on a problem or a form."""
+    configs = {name: card["config"] for name, card in model_cards().items()}
+    return [name for name, config in configs.items() if form_name(config["problem"], config["params"]) == problem]

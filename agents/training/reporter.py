@@ -50,6 +50,7 @@ class Reporter:
         self.history = messages.history
         self.baselines_folder = baselines_folder
         self.drawn_validation = drawn_validation
+        writer.set_config(agent.config.to_dict())
 
         self._pending_baselines: Iterator[BaselineResults] | None = None  # set only while the baselines are computed
         self._decisions_by_step = {agent.steps_done: agent.decisions_done}  # a validation may be reported later
@@ -79,7 +80,7 @@ class Reporter:
         if picture is not None:
             self.writer.record_picture(picture)
         if is_first:  # so that aborted runs also appear in the hyperparameter table
-            self.writer.record_hparams(self.agent.config.to_dict())
+            self.writer.record_hparams()
 
         self.writer.flush(decisions)
         return is_best
@@ -88,7 +89,7 @@ class Reporter:
         """Write the last curves, and say which checkpoint stands for the run."""
         if not self.history.evaluations:  # fall back to training episode metrics in the hyperparameter table
             self.writer.record("final", self.agent.metrics())
-            self.writer.record_hparams(self.agent.config.to_dict())
+            self.writer.record_hparams()
         else:
             self.writer.write_summary(self._summary, self.agent.decisions_done)
 

@@ -27,6 +27,7 @@ from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.utils.errors import ArgumentError
 
+REFERENCE_ROLES = (kinds.NAIVE, kinds.HEURISTIC, kinds.PRETRAINED)  # these words stand for a method, as in `against`
 GAP_TOLERANCE = 1e-9  # an objective this close to the best known one, or to a bound, has reached it
 
 # Percentages are misleading when the best known objective is near zero. Gaps are therefore reported as absolute
@@ -129,12 +130,25 @@ def choose_reference(results: ResultData, requested: str | None = None) -> str:
     Raises:
         UserError: the requested method is not among the results.
     """
-    if requested is not None:
-        validate_reference(requested, results.methods)
-        return requested
-    if results.details.get("reference") in results.methods:
-        return str(results.details["reference"])
-    return default_reference(results)
+    validate_reference(requested, {method: results.kinds.get(method, kinds.HEURISTIC) for method in results.methods})
+    name = requested or results.details.get("reference")
+    return (name and find_reference(results, name)) or default_reference(results)
+
+
+def find_reference(results: ResultData, name: str) -> str | None:
+    """Return the method that has this name, or else the one for which it stands as one of the `REFERENCE_ROLES`."""
+    if name in results.methods:
+        return name
+    if name == kinds.NAIVE and results.naive in results.methods:
+        return results.naive
+    if name == kinds.HEURISTIC and (rule := best_rule(results)):
+        return rule
+
+    def rank(method: str) -> tuple[bool, float]:
+        return not is_valid(results, method), values_by_instance(results, method).mean()
+
+    of_kind = [method for method in results.methods if results.kinds.get(method) == name and name in REFERENCE_ROLES]
+    return min((method for method in of_kind if method not in results.searches), key=rank, default=None)
 
 
 def default_reference(results: ResultData) -> str:
@@ -177,10 +191,12 @@ def scale_of(results: ResultData) -> Scale | None:
     return Scale.between(naive_costs, rule_costs)
 
 
-def validate_reference(reference: str | None, methods: Sequence[str]) -> None:
-    """Raise UserError unless the reference is None or one of the methods."""
-    if reference is not None and reference not in methods:
-        raise ArgumentError(f"`reference`: expected one of {', '.join(methods)}, got {reference!r}.")
+def validate_reference(reference: str | None, kind_by_method: Mapping[str, str]) -> None:
+    """Raise UserError unless the reference is None, one of the methods, or the role of one."""
+    roles = [role for role in REFERENCE_ROLES if role in kind_by_method.values()]
+    choices = list(dict.fromkeys([*kind_by_method, *roles]))
+    if reference is not None and reference not in choices:
+        raise ArgumentError(f"`reference`: expected one of {', '.join(choices)}, got {reference!r}.")
 
 
 def is_valid(results: ResultData, method: str) -> bool:

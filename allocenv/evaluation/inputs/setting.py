@@ -50,6 +50,7 @@ from allocenv.problems.unused_params import validate_params_used
 from allocenv.problems.variants import added_params, as_variant, changed_defaults, control_class
 from allocenv.utils.code.imports import import_path, is_import_path
 from allocenv.utils.errors import UserError, one_line
+from allocenv.utils.files.folders import skipped_file_notes
 from allocenv.utils.notes import Note, Weight
 from allocenv.wrappers.conversion import as_problem
 
@@ -171,6 +172,10 @@ def choose_setting(
     notes = _parameter_notes(problem_name, all_params)
     notes += validated_notes(spec_of(problem).report.notes(problem, instance_list), "Report.notes")
     is_users_data = set_name in SAMPLED_SETS and _reads_users_files(problem)
+    if is_users_data:
+        notes += skipped_file_notes(
+            source_names(getattr(problem, "source", None)), getattr(problem, "file_pattern", "*")
+        )
     own_data = spec_of(problem).own_data
     originals = find_near_copies(labelled_instances, own_data) if is_users_data else {}
     notes += near_copy_cautions(originals, len(instance_list), own_data)

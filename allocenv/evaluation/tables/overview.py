@@ -18,6 +18,7 @@ from allocenv.evaluation.analysis.summary import (
     choose_reference,
     difference_between,
     featured_methods,
+    find_reference,
     summarize,
 )
 from allocenv.evaluation.tables.columns import NO_VALUE, difference_cell, name_cell
@@ -93,7 +94,7 @@ def overview_rows(results: ResultData, label: str, reference: str | None = None)
     The `reference` applies if the evaluation has that method.
     """
     results = results.final()
-    reference = choose_reference(results, reference if reference in results.methods else None)
+    reference = choose_reference(results, reference and find_reference(results, reference))
     summaries = {summary.method: summary for summary in summarize(results, reference)}
 
     featured = featured_methods(results, reference)

@@ -55,3 +55,11 @@ def shortest_names(alternatives: Sequence[Sequence[str]]) -> list[str]:
         )
         chosen.append(next(unique_names, names[-1]))
     return chosen
+
+
+def short_list(names: Sequence[str], max_names: int = 5) -> str:
+    """Return the first names and the number of the others: `a, b, c and 4 more`."""
+    name_list = ", ".join(names[:max_names])
+    if len(names) <= max_names:
+        return name_list
+    return f"{name_list} and {len(names) - max_names} more"

@@ -2,27 +2,38 @@
 
 import os
 import re
-from collections.abc import Callable, Container, Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Hashable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
+from allocenv.utils.display.spelling import short_list
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.io import unreadable, visible_entries
+from allocenv.utils.notes import Note, Weight
 
 #: Files that accompany data: hidden ones, such as those that macOS and Windows add, documentation and checksums.
 COMPANION_NAME = re.compile(
     r"\..*|thumbs\.db|desktop\.ini|notes?\.txt|.*\.(md|pdf|md5|sha\d+)"
-    r"|(readme|licen[cs]e|copying|disclaimer|notice|(md5|sha\d+)(sums?)?)(\..*)?",
+    r"|(readme|licen[cs]e|copying|disclaimer|notice|(md5|sha\d+)(sums?)?)(\.(txt|rst|html?|rtf|docx?|asc))?",
     re.IGNORECASE,
 )
 
-# A command that is started inside a folder of data writes its runs, plans and reports into subfolders of it.
-# They are recognised by these files, and by a text in each.
-_OUTPUT_SIGNATURES = {
+# A command that is started inside a folder of data writes its runs, plans and reports into subfolders of it. They are
+# recognised by these files, and by a text in each. The folder of a run or a search is wholly ours.
+_OWN_FOLDER_SIGNATURES = {
     "~baselines*/*": b"",
+    "~baselines*/*/*": b"",
     "train.lock": b"",
     "run.json": b'"sessions"',
-    **dict.fromkeys(["results.json", "plan.json", "allocation.json", "report.html"], b"allocenv"),
+    "search.json": b'"engine"',
+    "results.json": b'"is_quick"',  # a benchmark
 }
+
+# Other output may lie beside a user's data, so there only the files with our names are ours.
+_OUTPUT_SIGNATURES = dict.fromkeys(["results.json", "plan.json", "allocation.json", "report.html"], b"allocenv")
+OUTPUT_NAME = re.compile(
+    r"(results|plan|allocation)\.json|(rows|plan|curve|allocation|.*_curves)\.csv|rows\.parquet|plans\.npz"
+    r"|commands\..*\.txt|.*\.(html|png|gif|tex)"
+)
 
 
 def list_data(
@@ -54,6 +65,23 @@ def list_data(
             kind = "data files" if "*" in patterns else f"files named {' or '.join(patterns)}"
             raise InputError.saying(name, f"this folder has no {kind}")
     return entries
+
+
+def skipped_file_notes(names: Iterable[str], pattern: str = "*") -> list[Note]:
+    """Return notes on the visible files that `list_data` leaves out of these folders."""
+    files = [file for name in names if os.path.isdir(name) for file in _entries(Path(name)) if not file.is_dir()]
+    skipped = [file for file in files if not _is_data(file, [pattern])]
+
+    # A text file may well be data under an unlucky name.
+    documents = [file for file in skipped if COMPANION_NAME.fullmatch(file.name) and file.suffix.lower() != ".txt"]
+    others = [file for file in skipped if file not in documents]
+
+    groups = {Weight.SETTING: others, Weight.DETAIL: documents}
+    return [
+        Note(f"Not read as data: {short_list([file.name for file in group])}.", weight)
+        for weight, group in groups.items()
+        if group
+    ]
 
 
 def validate_distinct(paths: Iterable[str | Path], contents: Iterable[Hashable]) -> None:
@@ -98,9 +126,16 @@ def _holds_data(subfolder: Path, patterns: Sequence[str]) -> bool:
         for path in subfolder.rglob("*")
         if path.is_file() and not any(part.startswith(".") for part in path.relative_to(subfolder).parts)
     ]
-    return not any(map(_is_our_output, files)) and any(_is_data(file, patterns) for file in files)
+    own_folders = {file.parent for file in files if _has_signature(file, _OWN_FOLDER_SIGNATURES)}
+    output_folders = {file.parent for file in files if _has_signature(file, _OUTPUT_SIGNATURES)}
+
+    def is_ours(file: Path) -> bool:
+        is_output = file.parent in output_folders and OUTPUT_NAME.fullmatch(file.name)
+        return bool(is_output) or not own_folders.isdisjoint(file.parents)
+
+    return any(_is_data(file, patterns) and not is_ours(file) for file in files)
 
 
-def _is_our_output(file: Path) -> bool:
-    signatures = [signature for pattern, signature in _OUTPUT_SIGNATURES.items() if file.match(pattern)]
+def _has_signature(file: Path, signature_by_pattern: Mapping[str, bytes]) -> bool:
+    signatures = [signature for pattern, signature in signature_by_pattern.items() if file.match(pattern)]
     return any(not signature or signature in file.read_bytes() for signature in signatures)  # a lock may be unreadable

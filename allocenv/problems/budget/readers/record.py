@@ -96,11 +96,9 @@ class LogRecord:
 
         # The log holds neither the weights of the functions, nor which of them measure correctness.
         if len(rewards) > 1 and self._header.is_one_term_per_line:
-            expected = (
-                f"one reward: choose it with --columns, such as reward={next(iter(rewards))}, or reward=A+B if each "
-                "task has its own"
-            )
-            raise self.error("reward", ", ".join(rewards), expected)
+            found = f"line {self.line} has several rewards: {', '.join(rewards)}"
+            advice = "Name the one for correctness with --columns reward=NAME, or reward=A+B if each task has its own"
+            raise InputError.saying(self.source, f"{found}. {advice}", field="reward")
         return sum(rewards.values()) if rewards else None
 
     def _reward_in(self, field: str, value: object) -> float | None:

@@ -122,16 +122,15 @@ class TraceOptions:
         if not Path(name).exists():
             return self._read_known_trace(name)
 
-        files, *others = group_files([name], self._file_options(), self.limit).traces
+        grouping = group_files([name], self._file_options(), self.limit)
+        files, *others = grouping.traces
         if others:
             found = f"the clock of {others[0][0]} does not continue that of {files[-1]}, so these are several traces"
             raise InputError.saying(name, f"{found}. Name one file, or a folder with the pieces of one trace")
 
         result = read_pieces(files, self._file_options(), self.limit)
-        if len(files) == 1:
-            return result
-        trace = replace(result.trace, name=data_name(name))
-        return replace(result, trace=trace, notes=(_joining_note(files), *result.notes))
+        trace = result.trace if len(files) == 1 else replace(result.trace, name=data_name(name))
+        return replace(result, trace=trace, notes=(*grouping.notes, *result.notes))
 
     def _read_files(self, paths: Sequence[str]) -> SourceTraces:
         """Return the traces in files and folders. Each gets a name that no other has."""
@@ -145,7 +144,7 @@ class TraceOptions:
             labels = [data_name(paths[0])]
 
         traces = []
-        notes = [_joining_note(files) for files in grouping.traces if len(files) > 1]
+        notes = list(grouping.notes)
         for files, label in zip(grouping.traces, labels, strict=True):
             result = read_pieces(files, self._file_options(), self.limit)
             if result.n_skipped:
@@ -156,8 +155,6 @@ class TraceOptions:
         if len(traces) > 1:
             validate_distinct(first_files, (fingerprint(trace.requests) for trace in traces))
 
-        if len(traces) > 1 and not grouping.are_simultaneous:
-            notes.append(separate_systems_caution(len(traces)))
         return SourceTraces(tuple((trace,) for trace in traces), tuple(dict.fromkeys(notes)))
 
     def _file_options(self) -> "ReadOptions":
@@ -180,21 +177,6 @@ class TraceOptions:
         if self.limit is not None:
             trace = trace.head(self.limit)
         return ReadResult(trace, format=NAMED)
-
-
-def _joining_note(files: Sequence[str]) -> Note:
-    names = f"{Path(files[0]).name} to {Path(files[-1]).name}"
-    text = f"The {len(files)} files from {names} are joined into one trace, since their clocks follow each other."
-    return Note(text, Weight.SETTING)
-
-
-def separate_systems_caution(n_traces: int) -> Note:
-    """Return the caution about files that are not joined, although they may belong together."""
-    text = (
-        f"each of these {n_traces} traces counts as a system of its own, which starts with empty devices. If they are "
-        "pieces of one recording, join them into one file whose clock keeps rising."
-    )
-    return Note(text, Weight.CAUTION)
 
 
 def reading_notes(result: "ReadResult") -> list[Note]:

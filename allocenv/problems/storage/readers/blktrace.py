@@ -109,6 +109,41 @@ def one_per_recording(paths: Sequence[str]) -> list[str]:
     return list(dict.fromkeys(files_of_recording(path)[0] for path in paths))
 
 
+def cpu_file_cautions(paths: Sequence[str]) -> list[Note]:
+    """Return a caution for each recording of which these paths name only the files of some CPUs."""
+    named_files = {Path(path) for path in paths}
+
+    texts = []
+    for path in one_per_recording(paths):
+        own_name = _CPU_FILE.fullmatch(Path(path).name)
+        if own_name is None or not os.path.isfile(path):
+            continue
+
+        read_files = [Path(file) for file in files_of_recording(path)]
+        subject = f"blktrace has written a file for each CPU of {own_name['device']}"
+        if added := [file for file in read_files if file not in named_files]:
+            texts.append(f"{subject}, so those beside the one that you named are read too, such as {added[0].name}.")
+        if left_out := _files_of_other_cpus(read_files):
+            texts.append(
+                f"{subject}, but {left_out[0].name} is not merged with {read_files[0].name}. Compress all alike."
+            )
+    return [Note(text, Weight.CAUTION) for text in texts]
+
+
+def _files_of_other_cpus(read_files: Sequence[Path]) -> list[Path]:
+    """Return the files of a recording's further CPUs, which are not merged since they have another compression."""
+    read_names = [name for file in read_files if (name := _CPU_FILE.fullmatch(file.name))]
+    read_cpus = {name["cpu"] for name in read_names}
+
+    others = []
+    for file in sorted(read_files[0].parent.iterdir()):
+        name = _CPU_FILE.fullmatch(file.name)
+        is_other_cpu = name and name["device"] == read_names[0]["device"] and name["cpu"] not in read_cpus
+        if is_other_cpu and read_head(str(file), MAGIC_BYTES):
+            others.append(file)
+    return others
+
+
 def read_blktrace(path: str, limit: int | None, errors: ErrorLog) -> FileContent:
     """Read the earliest `limit` reads and writes."""
     files = files_of_recording(path)

@@ -17,6 +17,7 @@ from allocenv.problems.storage.readers.detection import detect_format
 from allocenv.problems.storage.readers.event_logs import read_blkparse, read_iolog
 from allocenv.problems.storage.readers.exports import read_iotrace, read_wpa
 from allocenv.problems.storage.readers.headers import guess_columns
+from allocenv.problems.storage.readers.joining import join_pieces
 from allocenv.problems.storage.readers.layouts import LAYOUT_NAMES, read_layout
 from allocenv.problems.storage.readers.raw import ErrorLog, FileContent, RawRequests, Units
 from allocenv.problems.storage.readers.records import BlockIds, Vscsi, read_oracle_general, read_records, read_vscsi
@@ -141,10 +142,14 @@ def read_pieces(paths: Sequence[str], options: ReadOptions, max_requests: int | 
             break
 
     first = files[0]
-    requests, units = (first.requests, first.units) if len(files) == 1 else (_joined(files), Units())
+    requests, units = first.requests, first.units
+    notes = list(dict.fromkeys(note for file in files for note in file.notes))
+    if len(files) > 1:
+        units = Units()
+        requests, overlap_notes = join_pieces([_on_common_clock(file, first.start_ns) for file in files])
+        notes += overlap_notes
     trace = build_trace(first.path, requests, units, name=data_name(first.path))
 
-    notes = list(dict.fromkeys(note for file in files for note in file.notes))
     if first.format in TABULAR_FORMATS:
         validate_sector_alignment(first.path, requests, units)
         notes += clock_cautions(trace)
@@ -182,17 +187,14 @@ def read_file(path: str, options: ReadOptions, max_requests: int | None) -> Trac
     return TraceFile(path, requests, content.units, format, errors, content.n_non_requests, notes)
 
 
-def _joined(files: Sequence[TraceFile]) -> RawRequests:
-    """Return the requests of files that have clocks, in bytes and in nanoseconds since the first."""
-    parts = []
-    for file in files:
-        requests, units = file.requests, file.units
-        assert requests.time is not None
+def _on_common_clock(file: TraceFile, origin_ns: int) -> RawRequests:
+    """Return the requests of a file that has a clock, in bytes and in nanoseconds since the origin."""
+    requests, units = file.requests, file.units
+    assert requests.time is not None
 
-        time = (requests.time - requests.time[0]) * units.time_ns + (file.start_ns - files[0].start_ns)
-        offset = requests.offset * units.offset_bytes
-        parts.append(requests._replace(time=time, offset=offset, size=requests.size * units.size_bytes))
-    return RawRequests.concatenate(parts)
+    time = (requests.time - requests.time[0]) * units.time_ns + (file.start_ns - origin_ns)
+    offset = requests.offset * units.offset_bytes
+    return requests._replace(time=time, offset=offset, size=requests.size * units.size_bytes)
 
 
 def _choose_reader(path: str, format: str | None, columns: str | None) -> tuple[str, Reader, list[Note]]:

@@ -40,11 +40,3 @@ def singular(reason: str) -> str:
 def count_of(count: int, noun: str) -> str:
     """Return a count with its noun: `1 move`, `2 moves`."""
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
-
-
-def short_list(names: Sequence[str], max_names: int = 5) -> str:
-    """Return the first names and the number of the others: `a, b, c and 4 more`."""
-    name_list = ", ".join(names[:max_names])
-    if len(names) <= max_names:
-        return name_list
-    return f"{name_list} and {len(names) - max_names} more"

@@ -22,7 +22,7 @@ from pathlib import Path
 
 from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster, Group, Waiting
 from allocenv.problems.vm.cluster.placement_rules import PlacementRule, on_one_machine
-from allocenv.problems.vm.cluster.text import short_list, singular
+from allocenv.problems.vm.cluster.text import singular
 from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.pending import build_with_waiting
 from allocenv.problems.vm.readers.fields import Field
@@ -46,6 +46,7 @@ from allocenv.problems.vm.readers.overcommit import (
     raise_overloaded_capacity,
 )
 from allocenv.problems.vm.readers.pinning import SHUT_OFF, ignored_pin_reasons
+from allocenv.utils.display.spelling import short_list
 from allocenv.utils.notes import Note, Weight
 
 LIVE_STATUSES = ("ACTIVE", "PAUSED")  # statuses that allow live migration

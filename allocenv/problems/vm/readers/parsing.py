@@ -27,12 +27,15 @@ T = TypeVar("T")
 Schema: TypeAlias = "Mapping[str, Schema] | Sequence[Schema] | type[Raw] | None"
 
 
-def read_json(path: str | Path, content: str | bytes | None = None, schema: Schema = None) -> Field:
+def read_json(
+    path: str | Path, content: str | bytes | None = None, schema: Schema = None, remedy_for_several: str = ""
+) -> Field:
     """Parse a JSON file.
 
     Args:
         content: the file's content, if it has already been read.
         schema: the parts to parse; see the module docstring.
+        remedy_for_several: what to tell a user whose file holds more than one document.
 
     Raises:
         InputError: the file cannot be read, or is not a single JSON document.
@@ -56,6 +59,10 @@ def read_json(path: str | Path, content: str | bytes | None = None, schema: Sche
         place = f"line {error.lineno}, column {error.colno}"
         if error.pos >= len(text.rstrip()) or error.msg.startswith("Unterminated"):
             raise InputError(source, place, "the end of the file", "the rest of the JSON; export it again") from None
+        if error.msg == "Extra data" and remedy_for_several:
+            raise InputError.saying(
+                source, f"{place}: the file goes on after its first JSON document. {remedy_for_several}"
+            ) from None
         raise InputError(source, place, text[error.pos :], f"a single JSON document ({error.msg})") from None
     except ValueError as error:
         raise InputError(source, "JSON", str(error), "a single JSON document") from None

@@ -25,13 +25,14 @@ from pathlib import Path
 
 from allocenv.problems.vm.cluster.cluster import INT_MAX, VM, Cluster, Group, Overcommit
 from allocenv.problems.vm.cluster.placement_rules import PlacementRule, on_one_machine, only_on
-from allocenv.problems.vm.cluster.text import resolve_machine_names
+from allocenv.problems.vm.cluster.text import count_of, resolve_machine_names
 from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.hosts import Host, build_from_hosts
 from allocenv.problems.vm.readers.overcommit import migration_cost
 from allocenv.problems.vm.readers.parsing import read_json
 from allocenv.problems.vm.readers.pinning import CONTAINER, ignored_pin_reasons
+from allocenv.utils.display.spelling import short_list
 from allocenv.utils.errors import InputError
 from allocenv.utils.notes import Note, Weight
 
@@ -99,7 +100,7 @@ def read_proxmox(
     groups, hard_rules = _placement_rules(guests, vms, ha_rules or _HaRules(), nodes, available_nodes)
     hosts, placeholder_vms = _parse_nodes(nodes, guests)
     cluster = build_from_hosts(str(path), hosts, vms + placeholder_vms, groups, loads, overcommit, drain)
-    notes = _notes(resources, n_stopped=len(all_guests) - len(guests))
+    notes = [*_offline_notes(resources, nodes), *_notes(resources, n_stopped=len(all_guests) - len(guests))]
     return replace(cluster, notes=(*notes, *cluster.notes), hard_rules=tuple(hard_rules))
 
 
@@ -123,6 +124,20 @@ def _cpu_usage(resource: Field) -> float | None:
     """Return the CPU usage of a node or guest as a fraction of its cores; None if it is not listed."""
     usage = resource.find("cpu")
     return None if usage is None else usage.real(0, MAX_CPU_USAGE)
+
+
+def _offline_notes(resources: Sequence[Field], online_nodes: Collection[str]) -> list[Note]:
+    """Return a note on the nodes that are offline or not listed, which are left out together with their guests."""
+    guest_nodes = [guest.name("node") for guest in _of_type(resources, *HA_PREFIXES)]
+    all_nodes = dict.fromkeys([*(node.name("node") for node in _of_type(resources, "node")), *guest_nodes])
+    offline_nodes = [name for name in all_nodes if name not in online_nodes]
+    if not offline_nodes:
+        return []
+
+    guests = count_of(sum(name not in online_nodes for name in guest_nodes), "guest")
+    return [
+        Note(f"Nodes that are not online ({short_list(offline_nodes)}) are left out, with {guests}.", Weight.SETTING)
+    ]
 
 
 def _notes(resources: Sequence[Field], n_stopped: int) -> list[Note]:

@@ -18,7 +18,6 @@ from typing import NamedTuple
 
 from allocenv.problems.vm.cluster.cluster import INT_MAX, VM, Cluster, Group, Overcommit
 from allocenv.problems.vm.cluster.placement_rules import PlacementRule, on_one_machine
-from allocenv.problems.vm.cluster.text import short_list
 from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.readers.fields import CsvRow
 from allocenv.problems.vm.readers.hosts import Host, build_from_hosts
@@ -30,6 +29,7 @@ from allocenv.problems.vm.readers.rvtools_sheets import (
     parse_percentage,
     read_sheets,
 )
+from allocenv.utils.display.spelling import short_list
 from allocenv.utils.notes import Note, Weight
 
 RULE_KINDS_COLUMN = "Cluster rule(s)"

@@ -9,9 +9,10 @@ from rich.table import Table
 from rich.text import Text
 
 from allocenv.problems.vm.cluster.cluster import Cluster
-from allocenv.problems.vm.cluster.text import cells_text, short_list, singular, vm_noun
+from allocenv.problems.vm.cluster.text import cells_text, singular, vm_noun
 from allocenv.problems.vm.readers.pinning import ALLOW_SWITCHES
 from allocenv.tools.vm.plan.document import DRAIN_PREFIX, Move, Plan
+from allocenv.utils.display.spelling import short_list
 
 MAX_ROWS = 40  # rows printed per table or list
 MAX_MACHINE_NAMES = 5  # machines named in one line of advice

@@ -4,9 +4,9 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
 from allocenv.problems.vm.cluster.placement_rules import Overload, PlacementRule
-from allocenv.problems.vm.cluster.text import short_list
 from allocenv.problems.vm.mutable_cluster import MutableCluster
 from allocenv.tools.vm.plan.document import Violation
+from allocenv.utils.display.spelling import short_list
 
 
 def find_violations(final: MutableCluster) -> tuple[Violation, ...]:

@@ -25,6 +25,11 @@ _KIND_BY_FILE_NAME = {
 }
 _SKIPPED_NAMES = {"events", "custom-resources"}  # events are large, and custom kinds may be called Node too
 
+ONE_DOCUMENT = (
+    "Export one with `kubectl get nodes,pods -A -o json`, or name the folder of "
+    "`kubectl cluster-info dump -A --output-directory DIR`"
+)
+
 
 def _schema(*whole_members: str, **partial_members: Schema) -> dict[str, Schema]:
     """Return an object schema in which some members are parsed whole and others in part."""
@@ -103,7 +108,7 @@ def load_objects(path: str | Path, content: str | bytes | None = None) -> tuple[
     if content is None and isdir(path):
         documents = _lists_in_folder(Path(path))
     else:
-        documents = [read_json(path, content, _LIST)]
+        documents = [read_json(path, content, _LIST, remedy_for_several=ONE_DOCUMENT)]
 
     objects = defaultdict[str, list[Field]](list)
     pods = []

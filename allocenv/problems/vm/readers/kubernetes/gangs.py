@@ -9,7 +9,6 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from allocenv.problems.vm.cluster.cluster import Gang, Waiting
-from allocenv.problems.vm.cluster.text import short_list
 from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.kubernetes import labels
 from allocenv.problems.vm.readers.kubernetes.objects import (
@@ -23,6 +22,7 @@ from allocenv.problems.vm.readers.kubernetes.objects import (
     uses_default_scheduler,
 )
 from allocenv.problems.vm.readers.kubernetes.selectors import to_integer
+from allocenv.utils.display.spelling import short_list
 from allocenv.utils.notes import Note, Weight
 
 

@@ -7,9 +7,9 @@ the managed Kubernetes services.
 from collections.abc import Iterator, Mapping, Sequence
 
 from allocenv.problems.vm.cluster.cluster import PM
-from allocenv.problems.vm.cluster.text import short_list
 from allocenv.problems.vm.cluster.units import is_on_gpu
 from allocenv.problems.vm.readers.kubernetes.objects import Node
+from allocenv.utils.display.spelling import short_list
 from allocenv.utils.notes import Note, Weight
 
 # The first of these that a node has names its model.
