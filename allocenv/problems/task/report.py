@@ -10,7 +10,13 @@ from allocenv.core.reporting.report import Baselines, OwnTable, Report
 from allocenv.core.reporting.rows import Column, Row, methods_of
 from allocenv.problems.task.instance import TaskInstance, find_impossible_tasks
 from allocenv.problems.task.instances.files import ASSUMED_HORIZON, stated_rules
-from allocenv.problems.task.instances.room import SAFETY_FACTOR, max_actions, needed_room
+from allocenv.problems.task.instances.room import (
+    MIN_SERVICES_IN_HORIZON,
+    SAFETY_FACTOR,
+    longest_service,
+    max_actions,
+    needed_room,
+)
 from allocenv.problems.task.params import DEFAULT_PRESET, PLAIN
 from allocenv.problems.task.problem import MAX_STEP_LIMIT, TaskAllocation
 from allocenv.problems.task.solvers.registry import DISPATCH_RULES, has_linear_cma
@@ -28,6 +34,7 @@ METRIC_LABELS = {
     "queued": "tasks that had to wait for a slot",
 }
 RAISE_HORIZON = "Raise `horizon` in the file, or with --set horizon=TIME."
+HORIZON_BLIND_METHODS = ("random", "random_teams", "greedy", *DISPATCH_RULES)  # no share of it sways their choices
 
 PLAIN_COLUMNS = (
     Column("tasks undone", "undone", interval=False),
@@ -114,7 +121,7 @@ def table(problem: TaskAllocation, instances: Mapping[str, TaskInstance], rows: 
 
     cautions = [
         step_limit_caution,
-        horizon_caution or _undone_caution(problem, instances, rows),
+        horizon_caution or _undone_caution(problem, instances, rows) or _declining_caution(problem, instances, rows),
         _slots_caution(rows),
         _fleet_caution(instances.values()),
     ]
@@ -197,6 +204,25 @@ def _undone_caution(problem: TaskAllocation, instances: Mapping[str, TaskInstanc
     if not n_cut:
         return ""
     return f"on {n_cut} of {len(instances)} instances, no method did all tasks within the horizon. {RAISE_HORIZON}"
+
+
+def _declining_caution(problem: TaskAllocation, instances: Mapping[str, TaskInstance], rows: Sequence[Row]) -> str:
+    """Return a caution if a method has done fewer tasks than another under a horizon that is short for its tasks."""
+
+    def has_short_horizon(instance: TaskInstance) -> bool:
+        params = problem.params_of(instance)
+        return params.horizon < MIN_SERVICES_IN_HORIZON * longest_service(params, instance) - EPSILON
+
+    labels = [label for label, instance in instances.items() if has_short_horizon(instance)]
+    most_done = {label: max(row.metrics["done"] for row in rows if row.instance == label) for label in labels}
+    behind = [row for row in rows if row.metrics["done"] < most_done.get(row.instance, 0)]
+    methods = [method for method in methods_of(behind) if method not in HORIZON_BLIND_METHODS]
+    if not methods:
+        return ""
+    return (
+        f"{', '.join(methods)} left tasks undone that another method did. Agents and patient heuristics may decline a "
+        f"task that takes more than a tenth of the horizon, as some do here. {RAISE_HORIZON}"
+    )
 
 
 def _slots_caution(rows: Sequence[Row]) -> str:

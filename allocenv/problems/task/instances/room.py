@@ -10,6 +10,10 @@ from allocenv.problems.task.params import MANHATTAN, Params, distances
 
 SAFETY_FACTOR = 2  # for policies that serve the tasks in a worse order, or that wait
 
+# Policies see times as shares of the horizon, and have learned to decline a task that would take much of it. On a day
+# with a lone task, twice its own time would therefore leave it unserved.
+MIN_SERVICES_IN_HORIZON = 10
+
 
 class Room(NamedTuple):
     """A horizon and a number of slots that leave room for all tasks."""
@@ -21,12 +25,13 @@ class Room(NamedTuple):
 def needed_room(params: Params, instance: TaskInstance) -> Room:
     """Return twice the time and the slots that a slow dispatcher would need under the plain rules.
 
-    A slot for every task would always be enough, but observations and networks grow with the number of slots.
+    The horizon is at least `MIN_SERVICES_IN_HORIZON` times the `longest_service`. A slot for every task would always
+    be enough, but observations and networks grow with the number of slots.
     """
     finish_times, is_profitable = _dispatch_slowly(params, instance)
 
     last_event = max(instance.arrival[-1], finish_times.max(where=np.isfinite(finish_times), initial=0.0))
-    horizon = SAFETY_FACTOR * float(last_event) or 1.0
+    horizon = max(SAFETY_FACTOR * float(last_event), MIN_SERVICES_IN_HORIZON * longest_service(params, instance)) or 1.0
 
     # A task that is not worth a team keeps its slot for ever.
     release_times = np.sort(np.where(is_profitable, finish_times, np.inf))
@@ -35,6 +40,11 @@ def needed_room(params: Params, instance: TaskInstance) -> Room:
     peak = int((n_arrived - n_released).max())
 
     return Room(horizon, min(SAFETY_FACTOR * peak, instance.n_tasks, MAX_SLOTS))
+
+
+def longest_service(params: Params, instance: TaskInstance) -> float:
+    """Return the most time that any task can take, from the departure of its team until its work ends."""
+    return float((_longest_trips(instance) / params.speed + instance.work).max())
 
 
 def max_actions(params: Params, instance: TaskInstance, by_member: bool) -> int:
@@ -59,9 +69,7 @@ def _dispatch_slowly(params: Params, instance: TaskInstance) -> tuple[Array, Boo
     Returns:
         When each task is done, or inf if the fleet cannot cover it, and whether it earns more than it costs, both [Q].
     """
-    places = np.concatenate([instance.xy, instance.task_xy])
-    to_far_corner = np.maximum(instance.task_xy - places.min(axis=0), places.max(axis=0) - instance.task_xy)
-    longest_trips = distances(MANHATTAN, to_far_corner)
+    longest_trips = _longest_trips(instance)
 
     free_at = np.zeros(instance.n_entities)
     finish_times = np.full(instance.n_tasks, np.inf)
@@ -87,3 +95,10 @@ def _dispatch_slowly(params: Params, instance: TaskInstance) -> tuple[Array, Boo
         is_profitable[task] = value > (instance.cost[team] + rates * longest_trips[task]).sum()
 
     return finish_times, is_profitable
+
+
+def _longest_trips(instance: TaskInstance) -> Array:
+    """Return the distance to each task from the furthest corner of the area, [Q]."""
+    places = np.concatenate([instance.xy, instance.task_xy])
+    to_far_corner = np.maximum(instance.task_xy - places.min(axis=0), places.max(axis=0) - instance.task_xy)
+    return distances(MANHATTAN, to_far_corner)
