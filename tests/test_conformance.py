@@ -13,7 +13,7 @@ import typer
 import allocenv
 from allocenv.agents.config import RunConfig, config_names, configs_for_problem
 from allocenv.agents.config.train import N_EVALUATIONS
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, train
 from allocenv.agents.training.validation import Validation
 from allocenv.cli.app import app
 from allocenv.core.batch import Batch
@@ -275,9 +275,9 @@ def test_a_resumed_training_ends_with_the_weights_of_an_uninterrupted_one(name, 
     first_half = RunConfig.load(f"{name}/two_stage", overrides)
     whole = RunConfig.load(f"{name}/two_stage", overrides | {"train.total_steps": 64})
 
-    train(whole, tmp_path / "uninterrupted", progress=False)
-    train(first_half, tmp_path / "resumed", progress=False)
-    result = train(whole, tmp_path / "resumed", progress=False)
+    train(whole, tmp_path / "uninterrupted", display=QUIET)
+    train(first_half, tmp_path / "resumed", display=QUIET)
+    result = train(whole, tmp_path / "resumed", display=QUIET)
 
     assert result.step == 64
     assert_same_weights(tmp_path / "resumed", tmp_path / "uninterrupted")

@@ -16,7 +16,7 @@ import pytest
 from allocenv import Allocator, load
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.checkpoint import CheckpointError, Checkpoints, read_checkpoint, read_header
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, Scoring, train
 from allocenv.agents.training.run_dir import find_checkpoint
 from allocenv.cli.app import app
 from allocenv.core.reporting.rows import Row
@@ -84,7 +84,12 @@ def agent_in(path: Path) -> object:
 def train_until_worse(run: Path) -> None:
     """Train a run with three checkpoints, of which the second is the best."""
     objectives = iter([2.0, 1.0, 3.0])
-    train(RunConfig.from_dict(RUN), run, progress=False, evaluate_fn=lambda _: {"objective": next(objectives)})
+    train(
+        RunConfig.from_dict(RUN),
+        run,
+        scoring=Scoring(evaluate_fn=lambda _: {"objective": next(objectives)}),
+        display=QUIET,
+    )
 
 
 def best_checkpoint(folder: Path) -> Written:
@@ -107,7 +112,7 @@ def run_state(folder: Path) -> Written:
         copy = folder / "copy"
         shutil.rmtree(copy, ignore_errors=True)
         shutil.copytree(run, copy)
-        train(longer, copy, progress=False, evaluate_fn=lambda _: {"objective": 3.0})
+        train(longer, copy, scoring=Scoring(evaluate_fn=lambda _: {"objective": 3.0}), display=QUIET)
         return agent_in(find_checkpoint(copy, "last")), read_verified(copy / "results.json")
 
     files = [*find_checkpoint(run, "last").iterdir(), run / "config.toml", run / "run.json", run / "results.json"]

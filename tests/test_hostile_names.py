@@ -26,7 +26,7 @@ from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.tools.vm.output.export import export_commands
 from allocenv.tools.vm.output.files import read_plan, write_plan
 from allocenv.tools.vm.plan.document import Move, Plan
-from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 from allocenv.utils.display.escaping import chart_text, latex_text, markdown_text, spreadsheet_csv
 from allocenv.utils.display.plotting import to_png
 from allocenv.utils.errors import printable
@@ -178,7 +178,7 @@ def test_every_reader_of_snapshots(folder, snapshot, name):
         return
 
     machine = cluster.pm_ids[cluster.bin_of[cluster.can_move.argmax()]]
-    plan = plan_snapshot(cluster, seconds=0.01, drain_pms=[machine]).document
+    plan = plan_snapshot(cluster, PlanRequest(drain_pms=[machine]), seconds=0.01).document
     out = folder()
     write_plan(plan, out)
 

@@ -9,7 +9,7 @@ from optuna.storages.journal import JournalFileBackend, JournalFileOpenLock
 from optuna.trial import FrozenTrial, TrialState
 
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import Display, Hooks, Scoring, train
 from allocenv.agents.training.validation import PolicyEvaluator
 from allocenv.agents.tuning.trials import (
     COMPLETE,
@@ -113,7 +113,13 @@ def _run_trial(
 
     try:
         run_config = trial_config(config, f"{config.name}-{name}", values)
-        result = train(run_config, folder / name, progress, evaluate_fn=evaluate_fn, cost_callback=report_cost)
+        result = train(
+            run_config,
+            folder / name,
+            scoring=Scoring(evaluate_fn=evaluate_fn),
+            hooks=Hooks(cost_callback=report_cost),
+            display=Display(progress=progress),
+        )
     except optuna.TrialPruned:
         study.tell(trial, state=TrialState.PRUNED)
         return

@@ -15,7 +15,7 @@ from ray.tune.search.optuna import OptunaSearch
 from allocenv.agents.config import RunConfig, SearchRange
 from allocenv.agents.engines.cluster import ray_connection
 from allocenv.agents.engines.nodes import CodeCheck, reserve_cpus
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, Hooks, Scoring, train
 from allocenv.agents.training.validation import Validation
 from allocenv.agents.tuning.trials import (
     COMPLETE,
@@ -119,7 +119,13 @@ def _run_trial(values: dict[str, Any], run_config: RunConfig, folder: Path, code
     config = trial_config(run_config, f"{run_config.name}-{name}", values)
     validation = Validation.of(run_config)
 
-    result = train(config, folder / name, progress=False, evaluate_fn=validation, cost_callback=report_cost)
+    result = train(
+        config,
+        folder / name,
+        scoring=Scoring(evaluate_fn=validation),
+        hooks=Hooks(cost_callback=report_cost),
+        display=QUIET,
+    )
     tune.report({"step": result.step, "cost": chosen_cost(result.folder), "completed": True})
 
 

@@ -21,7 +21,7 @@ from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import moves_of
 from allocenv.tools.vm.plan.stranding import measure_gpus
 from allocenv.tools.vm.plan.transfers import replay_transfers
-from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 from allocenv.tools.vm.search.gpu_models import keep_gpu_models
 from benchmarks.clusters.gpu_trace import CPU, MEMORY, admitted_gpus, churned_cluster, draw_pods, gpus_of, trace_pods
 
@@ -66,7 +66,7 @@ def make_moves(cluster: Cluster, objective: str, method: str, model: str = "any"
     problem = VMRescheduling.on(cluster, objective=objective, max_moves=MAX_MOVES)
     with counted():
         if method == "planner":
-            moves = plan_snapshot(cluster, objective, MAX_MOVES, SECONDS).moves
+            moves = plan_snapshot(cluster, PlanRequest(objective, max_moves=MAX_MOVES), seconds=SECONDS).moves
         else:
             options = SolverOptions(SECONDS, np.random.default_rng(0))
             solution = default_portfolio(problem)[method].solver(problem, cluster, options)

@@ -31,7 +31,7 @@ from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.solvers.actions import moves_of
-from allocenv.tools.vm.planner import SnapshotPlan, plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, SnapshotPlan, plan_snapshot
 from benchmarks.clusters.priority_matters import Cell, Scheduled, scheduled, snapshot
 
 NODE_COUNTS = (4, 8, 16, 32)
@@ -90,7 +90,7 @@ def measure(cell: Cell, count: int, seconds: float = 1.0) -> None:
         cluster = read_kubernetes(Path("x"), json.dumps(snapshot(instance)))
         start_time = time.process_time()
         with counted():
-            planned = plan_snapshot(cluster, "pending", seconds=seconds)
+            planned = plan_snapshot(cluster, PlanRequest("pending"), seconds=seconds)
         cpu_seconds += time.process_time() - start_time
         assert_legal(instance, planned)
 

@@ -13,7 +13,7 @@ from matplotlib.figure import Figure
 
 import allocenv
 from allocenv.agents.training.baselines import BaselineResults
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, Scoring, train
 from allocenv.agents.training.summary import ValidationSummary
 from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
@@ -29,7 +29,12 @@ def constant_objective(objective):
 
 def test_a_run_has_its_baselines_even_if_it_never_improves(tiny, tmp_path):
     baselines = {"greedy": {"objective": 0.25}}
-    train(tiny(total_steps=16), tmp_path, progress=False, evaluate_fn=constant_objective(0.25), baselines=baselines)
+    train(
+        tiny(total_steps=16),
+        tmp_path,
+        scoring=Scoring(evaluate_fn=constant_objective(0.25), baselines=baselines),
+        display=QUIET,
+    )
 
     run = read_training(tmp_path)
 
@@ -38,7 +43,7 @@ def test_a_run_has_its_baselines_even_if_it_never_improves(tiny, tmp_path):
 
 
 def test_a_run_without_evaluations_is_refused(tiny, tmp_path):
-    train(tiny(total_steps=16), tmp_path, progress=False)
+    train(tiny(total_steps=16), tmp_path, display=QUIET)
 
     with pytest.raises(InputError, match=r"evaluations: found 0, expected at least one evaluation"):
         read_training(tmp_path)
@@ -49,7 +54,9 @@ def test_seeds_of_one_config_share_a_curve_and_other_configs_have_their_own(tiny
     runs = []
     for name, seed, learning_rate in (("a", 0, 1e-3), ("b", 1, 1e-3), ("c", 0, 1e-4)):
         config = replace(tiny(total_steps=16, learning_rate=learning_rate), name=name, seed=seed)
-        train(config, tmp_path / name, progress=False, evaluate_fn=constant_objective(0.25 + 0.1 * seed))
+        train(
+            config, tmp_path / name, scoring=Scoring(evaluate_fn=constant_objective(0.25 + 0.1 * seed)), display=QUIET
+        )
         runs.append(read_training(tmp_path / name))
 
     shared, single = (curve for group in learning_curves(runs) for curve in group.curves)
@@ -65,7 +72,12 @@ def test_the_table_of_training_runs_names_the_problem_and_the_best_rule(tiny, tm
     metrics = {name: {"objective": cost, "score": (0.5 - cost) / 0.125} for name, cost in costs.items()}
     baselines = BaselineResults(metrics, naive="greedy", rule="look_ahead")
     run = tmp_path / "mine"
-    train(tiny(total_steps=16), run, progress=False, evaluate_fn=constant_objective(0.25), baselines=baselines)
+    train(
+        tiny(total_steps=16),
+        run,
+        scoring=Scoring(evaluate_fn=constant_objective(0.25), baselines=baselines),
+        display=QUIET,
+    )
 
     out = succeeds("compare", run)
 
@@ -81,7 +93,12 @@ def test_only_runs_with_the_same_baselines_share_a_chart(tiny, tmp_path):
     for seed, rule_cost in enumerate([0.4, 0.4, 0.3]):
         config = replace(tiny(total_steps=16), seed=seed)
         baselines = BaselineResults({"look_ahead": {"objective": rule_cost}}, rule="look_ahead")
-        train(config, tmp_path / str(seed), progress=False, evaluate_fn=constant_objective(0.25), baselines=baselines)
+        train(
+            config,
+            tmp_path / str(seed),
+            scoring=Scoring(evaluate_fn=constant_objective(0.25), baselines=baselines),
+            display=QUIET,
+        )
         runs.append(read_training(tmp_path / str(seed)))
 
     groups = learning_curves(runs)
@@ -143,7 +160,7 @@ def test_a_variant_shares_a_chart_with_its_control_and_the_lines_that_hold_for_b
 
 @pytest.mark.slow
 def test_compare_refuses_an_empty_table_and_spares_other_files(tiny, tmp_path, fails):
-    train(tiny(total_steps=16), tmp_path / "run", progress=False, evaluate_fn=constant_objective(0.25))
+    train(tiny(total_steps=16), tmp_path / "run", scoring=Scoring(evaluate_fn=constant_objective(0.25)), display=QUIET)
     (tmp_path / "mine_curves.pdf").write_text("a figure of my own")
 
     assert "need an evaluation" in fails("compare", "run", "--latex", "table.tex")
@@ -186,7 +203,7 @@ def test_plot_curves_draws_each_setting_of_a_result_or_a_folder_with_its_rule(ti
 
 @pytest.mark.slow
 def test_plot_curves_keeps_the_settings_that_the_backend_of_a_notebook_makes(tiny, tmp_path, monkeypatch):
-    train(tiny(total_steps=16), tmp_path, progress=False, evaluate_fn=constant_objective(0.25))
+    train(tiny(total_steps=16), tmp_path, scoring=Scoring(evaluate_fn=constant_objective(0.25)), display=QUIET)
 
     def first_figure_of_a_notebook(**options):
         pyplot.rcParams["interactive"] = True

@@ -10,7 +10,7 @@ import allocenv
 from allocenv.agents.config import RunConfig
 from allocenv.agents.data.training_data import RunData
 from allocenv.agents.files.runs import CONFIG_FILE, CheckpointInfo, place_of
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, Scoring, train
 from allocenv.agents.training.run_dir import last_weights
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.inputs.from_runs import evaluation_params
@@ -26,7 +26,9 @@ def train_run(tiny, tmp_path):
         config = tiny(total_steps=16)
         config = replace(config, name=name, params={**config.params, **params})
         results = iter([{"objective": 0.5}, {"objective": 0.6}])
-        train(config, tmp_path / "runs" / name, progress=False, evaluate_fn=lambda policy: next(results))
+        train(
+            config, tmp_path / "runs" / name, scoring=Scoring(evaluate_fn=lambda policy: next(results)), display=QUIET
+        )
         return tmp_path / "runs" / name
 
     return train_with

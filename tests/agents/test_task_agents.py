@@ -4,7 +4,7 @@ import pytest
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.loading.trained import TrainedAgent
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, train
 from allocenv.evaluation.files.result_files import read_results
 
 ALMIGHTY_OPTIMUM = 35
@@ -29,9 +29,9 @@ def small_config(agent, total_steps):
 @pytest.mark.slow
 @pytest.mark.parametrize("agent", ["ppo", "maskable_ppo"])
 def test_a_resumed_run_ends_with_the_same_weights(agent, tmp_path):
-    train(small_config(agent, 64), tmp_path / "whole", progress=False)
-    train(small_config(agent, 32), tmp_path / "resumed", progress=False)
-    result = train(small_config(agent, 64), tmp_path / "resumed", progress=False)
+    train(small_config(agent, 64), tmp_path / "whole", display=QUIET)
+    train(small_config(agent, 32), tmp_path / "resumed", display=QUIET)
+    result = train(small_config(agent, 64), tmp_path / "resumed", display=QUIET)
 
     assert result.step == 64
     assert result.finished
@@ -43,7 +43,7 @@ def test_a_resumed_run_ends_with_the_same_weights(agent, tmp_path):
 
 @pytest.mark.slow
 def test_a_run_is_evaluated_beside_a_baseline(cli, tmp_path):
-    train(small_config("maskable_ppo", 16), tmp_path / "run", progress=False)
+    train(small_config("maskable_ppo", 16), tmp_path / "run", display=QUIET)
 
     options = ("--agent", tmp_path / "run", "--against", "greedy", "--limit", 1, "--out", tmp_path / "out")
     status, _, err = cli("evaluate", "task", *options)
@@ -71,7 +71,7 @@ def test_greedy_meets_the_bound_on_almighty(cli, tmp_path):
 
 @pytest.mark.parametrize(("folder", "message"), [("vm", "expected 'task'"), ("missing", "a run folder")])
 def test_the_run_of_another_problem_and_a_missing_run_are_refused(folder, message, cli, tiny, tmp_path):
-    train(tiny(total_steps=16), tmp_path / "vm", progress=False)
+    train(tiny(total_steps=16), tmp_path / "vm", display=QUIET)
 
     status, _, err = cli("evaluate", "task", "--agent", tmp_path / folder, "--limit", 1)
 

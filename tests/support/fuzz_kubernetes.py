@@ -25,7 +25,7 @@ from allocenv.problems.vm.solvers.ruin_recreate import ruin_and_recreate
 from allocenv.tools.vm.check.replay import check_plan
 from allocenv.tools.vm.plan.assembly import make_plan
 from allocenv.tools.vm.plan.document import Plan
-from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 from allocenv.tools.vm.search.gangs import keep_startable
 from allocenv.tools.vm.search.gpu_models import keep_gpu_models
 from allocenv.tools.vm.search.scenarios import close_machines, evacuate, prepare_for_objective
@@ -105,7 +105,9 @@ def refused_plan(seed: int, counts: Counter[str]) -> list[str]:
 
     snapshot = read_kubernetes(Path("x"), json.dumps(document), drain=drained)
     with counted():
-        plan = plan_snapshot(snapshot, max_moves=MAX_MOVES, seconds=SEARCH_SECONDS, drain_pms=drained).document
+        plan = plan_snapshot(
+            snapshot, PlanRequest(max_moves=MAX_MOVES, drain_pms=drained), seconds=SEARCH_SECONDS
+        ).document
 
     reference = ReferenceScheduler(document)
     refusals = _check_plan(plan, reference, drained, counts)

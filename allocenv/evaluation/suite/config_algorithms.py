@@ -72,7 +72,12 @@ class ConfigAlgorithm(Algorithm):
 
         # The loop does not validate: choosing the best of several checkpoints would take decisions beyond the budget.
         result = loop.train(
-            config, run.folder, progress=False, resume=False, weights_only=True, iteration_callback=report
+            config,
+            run.folder,
+            resume=False,
+            weights_only=True,
+            hooks=loop.Hooks(iteration_callback=report),
+            display=loop.QUIET,
         )
         if result.was_interrupted:
             raise KeyboardInterrupt

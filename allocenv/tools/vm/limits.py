@@ -1,7 +1,7 @@
 """Finding out whether one of the operator's own limits is all that stops a plan, by planning again without it."""
 
-from dataclasses import replace
-from typing import Any, NamedTuple, Protocol
+from dataclasses import dataclass, replace
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -12,7 +12,7 @@ from allocenv.problems.vm.readers.pinning import GPU_MODELS
 from allocenv.tools.vm.output.summary import achievement, is_complete
 from allocenv.tools.vm.plan.document import Plan
 from allocenv.tools.vm.plan.gpus import gpu_count
-from allocenv.tools.vm.planner import SnapshotPlan
+from allocenv.tools.vm.planner import PlanRequest, SnapshotPlan, plan_snapshot
 from allocenv.tools.vm.search.gpu_models import KEEPS_MODEL, count_model_changes
 
 MIN_GAIN = 1e-6  # the least that another plan has to gain to be worth mentioning
@@ -22,11 +22,18 @@ MORE_MOVES_FACTOR = 10
 MIN_MORE_MOVES = 1000
 
 
-class Replanner(Protocol):
+@dataclass(frozen=True)
+class Replanner:
     """`plan_snapshot` with the arguments of a plan and a short time limit."""
 
+    snapshot: Cluster
+    request: PlanRequest
+    seconds: float
+    seed: int
+
     def __call__(self, **changes: Any) -> SnapshotPlan:
-        """Plan again, with some other arguments."""
+        """Plan again, with other values for some fields of the request."""
+        return plan_snapshot(self.snapshot, replace(self.request, **changes), self.seconds, self.seed)
 
 
 class _Shortfall(NamedTuple):
@@ -82,7 +89,8 @@ def gain_of_other_models(planned: SnapshotPlan, replan: Replanner, snapshot: Clu
         return ""
 
     try:
-        other = replan(snapshot=replace(snapshot, gpu_models={}), objective=plan.objective)
+        replan_freely = replace(replan, snapshot=replace(snapshot, gpu_models={}))
+        other = replan_freely(objective=plan.objective)
     except OutOfTimeError:
         return f"What --allow {GPU_MODELS} would gain is not known: there was no time to find out."
 

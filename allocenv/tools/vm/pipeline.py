@@ -6,7 +6,6 @@ The planner is imported only once the file has been read, so that a faulty one i
 import os
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -86,11 +85,12 @@ def plan_vm(
         validate_style(export, snapshot.format)
     reading_seconds = clock.now() - start_time
 
-    from allocenv.tools.vm.limits import gain_of_other_models, limiting_option
+    from allocenv.tools.vm.limits import Replanner, gain_of_other_models, limiting_option
     from allocenv.tools.vm.output.outputs import write_outputs
     from allocenv.tools.vm.output.summary import agent_line
-    from allocenv.tools.vm.planner import plan_snapshot
+    from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
     from allocenv.tools.vm.result import VMPlan
+    from allocenv.tools.vm.search.search import PortfolioSearch
     from allocenv.tools.vm.suggestion import suggest_fill
 
     search_seconds = max(seconds - reading_seconds, MIN_SEARCH_FRACTION * seconds)
@@ -98,12 +98,9 @@ def plan_vm(
     if folder is not None and snapshot.n_pms < MAX_PMS_FOR_EARLY_IMPORT:
         prepare_drawing()
 
-    plan_fn = partial(
-        plan_snapshot,
-        snapshot=snapshot,
+    request = PlanRequest(
         objective=objective,
         max_moves=max_moves,
-        seed=seed,
         drain_pms=drain,
         room=room,
         avoid=repeated_option(avoid),
@@ -112,15 +109,12 @@ def plan_vm(
         host_cap=host_cap,
         min_savings_ratio=worth,
     )
-    planned = plan_fn(
-        seconds=search_seconds,
-        agent=own_agent,
-        listener=lambda problem, value: on_progress(f"{problem.objective} {value:.4f}"),
-    )
+    search = PortfolioSearch(own_agent, listener=lambda problem, value: on_progress(f"{problem.objective} {value:.4f}"))
+    planned = plan_snapshot(snapshot, request, search_seconds, seed, search)
 
     seconds_left = seconds - (clock.now() - start_time)
     probe_seconds = min(max(seconds_left, MIN_PROBE_FRACTION * seconds), MAX_PROBE_SECONDS)
-    replan = partial(plan_fn, seconds=probe_seconds)
+    replan = Replanner(snapshot, request, probe_seconds, seed)
     limits = [limiting_option(planned, replan, max_moves, worth), gain_of_other_models(planned, replan, snapshot)]
     limit = " ".join(filter(None, limits))
     suggestion = suggest_fill(planned, replan, max_moves)

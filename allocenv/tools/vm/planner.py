@@ -7,10 +7,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.agents.acting.agent import Agent
 from allocenv.core import BoolArray
 from allocenv.core.solving import clock
-from allocenv.core.solving.solver import SolverSpec
 from allocenv.planner import PlanResult
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.text import count_of, resolve_machine_names, vm_noun
@@ -41,7 +39,6 @@ from allocenv.tools.vm.search.scenarios import (
 )
 from allocenv.tools.vm.search.search import (
     PortfolioSearch,
-    ProgressListener,
     SearchOutcome,
     solution_without_actions,
     without_proofs,
@@ -70,66 +67,71 @@ class SnapshotPlan(NamedTuple):
     suggestion: str = ""  # a sentence about what the objective `fill` would achieve; see `suggest_fill`
 
 
-def plan_snapshot(
-    snapshot: Cluster,
-    objective: str | None = None,
-    max_moves: int = 50,
-    seconds: float = 5.0,
-    seed: int = 0,
-    *,
-    drain_pms: Sequence[str] = (),
-    room: Sequence[str] = (),
-    avoid: Sequence[str] = (),
-    goal: float | None = None,
-    wave_cap: int = WAVE_CAP,
-    host_cap: int = HOST_CAP,
-    min_savings_ratio: float = 0.5,
-    agent: Agent | None = None,
-    solvers: Mapping[str, SolverSpec] | None = None,
-    listener: ProgressListener | None = None,
-) -> SnapshotPlan:
-    """Return the best plan for a snapshot found within `seconds`. Its first moves repair rules that are broken now.
+@dataclass(frozen=True)
+class PlanRequest:
+    """What a plan is to achieve, and within which limits.
 
     Args:
-        objective: the objective to minimise. If None, one is chosen that this cluster can improve.
+        objective: the objective to minimise. If None, one is chosen that the cluster can improve.
         max_moves: the maximum number of migrations.
         drain_pms: the machines to empty; replaces the objective. `max_moves` then only limits the moves of other VMs.
         room: sizes of VMs to make room for, such as `cpu:64+memory:256`; replaces the objective.
         avoid: the machines to exclude as targets.
         goal: the objective value to reach with as few moves as possible; for `empty`, see `goal_value`.
-        wave_cap: the maximum number of concurrent moves.
-        host_cap: the maximum number of concurrent moves into and out of one host.
         min_savings_ratio: if machines have prices, the minimum ratio of savings to disruption, each measured as a
             fraction of its cluster-wide total.
-        agent: an agent whose plan the search may start from, besides the pretrained one.
-        solvers: the solvers to run by name, in place of the problem's own and all agents.
-        listener: a function called with the problem and the objective value at every improvement.
+        wave_cap: the maximum number of concurrent moves.
+        host_cap: the maximum number of concurrent moves into and out of one host.
+    """
+
+    objective: str | None = None
+    max_moves: int = 50
+    drain_pms: Sequence[str] = ()
+    room: Sequence[str] = ()
+    avoid: Sequence[str] = ()
+    goal: float | None = None
+    min_savings_ratio: float = 0.5
+    wave_cap: int = WAVE_CAP
+    host_cap: int = HOST_CAP
+
+
+ANY_IMPROVEMENT = PlanRequest()
+
+
+class _Task(NamedTuple):
+    """A request as it applies to a snapshot."""
+
+    snapshot: Cluster  # with the VMs to make room for, and without room on the machines to avoid
+    objective: str
+    drain_pms: Sequence[str]  # by their ids
+    avoid: Sequence[str]
+
+
+def plan_snapshot(
+    snapshot: Cluster,
+    request: PlanRequest = ANY_IMPROVEMENT,
+    seconds: float = 5.0,
+    seed: int = 0,
+    search: PortfolioSearch | None = None,
+) -> SnapshotPlan:
+    """Return the best plan for a snapshot found within `seconds`. Its first moves repair rules that are broken now.
+
+    Args:
+        snapshot: the cluster as it was read.
+        request: what the plan is to achieve.
+        seconds: the time limit.
+        seed: the seed of the search.
+        search: the solvers; by default the problem's own, and the pretrained agent.
 
     Raises:
         UserError: the objective does not apply to this cluster, or a named machine is not in it.
     """
     start_time = clock.now()
-    drain_pms = _resolve_machines(snapshot, drain_pms, "--drain")
-    avoid = _resolve_machines(snapshot, avoid, "--avoid")
+    snapshot, objective, drain_pms, avoid = _apply_request(snapshot, request)
+    max_moves, room = request.max_moves, request.room
 
-    snapshot = keep_gpu_models(snapshot)
-    if room:
-        snapshot = request_room(snapshot, room)
-        objective = "pending"
-    if avoid:
-        snapshot = avoid_machines(snapshot, avoid)
-    if drain_pms:
-        objective = "empty"
-    if not objective:
-        objective = default_objective(snapshot, max_moves)
-        if objective == "empty" and (unknown_machines := machines_with_gpu_shares(snapshot)):
-            snapshot = avoid_machines(snapshot, unknown_machines)  # what a move there would cost is not known
-            avoid = sorted({*avoid, *unknown_machines})
-
-    snapshot = with_real_limits(snapshot)
     cluster = close_machines(snapshot, drain_pms) if drain_pms else prepare_for_objective(snapshot, objective)
-    if goal is not None:
-        goal = goal_value(cluster, objective, goal)
+    goal = None if request.goal is None else goal_value(cluster, objective, request.goal)
 
     # If no migration can help any pending VM, there are no placeholders for the objective to count.
     is_hopeless = objective == "pending" and bool(snapshot.waiting) and snapshot.with_placeholders is None
@@ -144,12 +146,12 @@ def plan_snapshot(
     if is_hopeless:
         attempt = _Attempt(repairs, cluster, _empty_outcome())
     else:
-        search = PortfolioSearch(agent, solvers, listener)
+        search = search or PortfolioSearch()
         priorities = {entry.vm.id: entry.priority for entry in snapshot.waiting}
-        request = _PlanRequest(
-            cluster, objective, max_moves, goal, drain_pms, min_savings_ratio, seed, search, priorities
+        move_search = _MoveSearch(
+            cluster, objective, max_moves, goal, drain_pms, request.min_savings_ratio, seed, search, priorities
         )
-        attempt = request.solve(repairs, seconds)
+        attempt = move_search.solve(repairs, seconds)
 
     if drain_pms and (cluster.spreads or len(attempt.repairs) < len(repairs)):
         attempt = _with_late_repairs(attempt, cluster, problem.compiled_objective, max_moves, repair_seconds, drain_pms)
@@ -169,8 +171,8 @@ def plan_snapshot(
         transfers,
         bound=-np.inf if drain_pms else result.bound,
         found_by="repair" if has_only_repairs else result.solution.found_by,
-        wave_cap=wave_cap,
-        host_cap=host_cap,
+        wave_cap=request.wave_cap,
+        host_cap=request.host_cap,
         drain=drain_pms,
         repair_reasons={repair.vm: repair.reason for repair in all_repairs},
     )
@@ -178,6 +180,26 @@ def plan_snapshot(
     document = replace(document, gpus=gpu_change(snapshot, cluster, transfers, drain_pms))
     document = _with_unmet_requests(document, snapshot, attempt, drain_pms, is_proven, max_moves)
     return SnapshotPlan(document, result, problem, cluster, transfers, snapshot, outcome.savings)
+
+
+def _apply_request(snapshot: Cluster, request: PlanRequest) -> _Task:
+    """Find the machines that a request names, choose its objective, and prepare the snapshot for both."""
+    drain_pms = _resolve_machines(snapshot, request.drain_pms, "--drain")
+    avoid = _resolve_machines(snapshot, request.avoid, "--avoid")
+
+    prepared = keep_gpu_models(snapshot)
+    if request.room:
+        prepared = request_room(prepared, request.room)
+    if avoid:
+        prepared = avoid_machines(prepared, avoid)
+
+    objective = "empty" if drain_pms else "pending" if request.room else request.objective
+    if not objective:
+        objective = default_objective(prepared, request.max_moves)
+        if objective == "empty" and (unknown_machines := machines_with_gpu_shares(prepared)):
+            prepared = avoid_machines(prepared, unknown_machines)  # what a move there would cost is not known
+            avoid = sorted({*avoid, *unknown_machines})
+    return _Task(with_real_limits(prepared), objective, drain_pms, avoid)
 
 
 class _Attempt(NamedTuple):
@@ -196,8 +218,8 @@ class _Attempt(NamedTuple):
 
 
 @dataclass(frozen=True)
-class _PlanRequest:
-    """A planning request. The fields are arguments of `plan_snapshot`."""
+class _MoveSearch:
+    """The search for the moves of a `PlanRequest`, once its objective and its machines are settled."""
 
     cluster: Cluster
     objective: str

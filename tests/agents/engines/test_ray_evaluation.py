@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 import allocenv
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, train
 from allocenv.evaluation.files.result_files import read_results
 from tests.support.two_raylets import raylet_of, two_raylets, workers_of
 from tests.support.waiting import wait_until
@@ -88,7 +88,7 @@ class Killer(threading.Thread):
 
 
 def test_a_cluster_gives_the_results_of_one_process(evaluate_into, ray_options, tiny):
-    run = train(tiny("maskable_ppo"), "run", progress=False).folder
+    run = train(tiny("maskable_ppo"), "run", display=QUIET).folder
     arguments = ("vm", "--seconds", 0.1, "--limit", 2, "--against", "greedy,ruin_recreate", "--agent", run.resolve())
     small_clusters = ("--set", "n_pms=3", "--set", "max_moves=4")
 

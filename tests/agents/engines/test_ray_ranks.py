@@ -12,7 +12,7 @@ from allocenv.agents.engines.cluster import ray_connection
 from allocenv.agents.engines.nodes import reserve_cpus
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.shards.agent import ShardedAgent
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, train
 from tests.support.paths import ROOT
 from tests.support.sharded import sharded_config
 from tests.support.training import assert_same_weights
@@ -81,7 +81,7 @@ def test_seeds_on_a_cluster_get_the_weights_of_local_ones(cluster, tiny_file, su
 
 
 def test_a_training_outlives_a_worker_and_a_node(cluster, fault_file, tmp_path, monkeypatch, capsys, log):
-    local_run = train(sharded_config(), tmp_path / "local", progress=False).folder
+    local_run = train(sharded_config(), tmp_path / "local", display=QUIET).folder
     run_iteration = ShardedAgent.run_iteration
 
     def lose_the_node_late(agent):

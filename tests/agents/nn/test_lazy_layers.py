@@ -9,7 +9,7 @@ from torch import nn
 import allocenv
 from allocenv.agents.config import RunConfig
 from allocenv.agents.nn.layers import DEFAULT_WIDTH
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, Hooks, train
 from tests.support.training import assert_same_weights
 
 
@@ -71,15 +71,15 @@ FLAT = {"policy": "MultiInputPolicy", "policy_kwargs": {"features_extractor_clas
 def test_a_lazy_layer_learns_resumes_and_acts(agent, params, layer, tiny, tmp_path):
     config = RunConfig.load(tiny(agent, total_steps=48, checkpoint_every=16).to_dict(), {"agent_params": params})
 
-    train(config, tmp_path / "whole", progress=False)
+    train(config, tmp_path / "whole", display=QUIET)
     train(
         config,
         tmp_path / "resumed",
-        progress=False,
-        iteration_callback=lambda agent: setattr(agent, "is_stopped", True),
+        hooks=Hooks(iteration_callback=lambda agent: setattr(agent, "is_stopped", True)),
+        display=QUIET,
     )
     early_weights = allocenv.load(tmp_path / "resumed").weights
-    train(config, tmp_path / "resumed", progress=False)
+    train(config, tmp_path / "resumed", display=QUIET)
 
     assert_same_weights(tmp_path / "whole", tmp_path / "resumed")
     trained = allocenv.load(tmp_path / "resumed")

@@ -11,7 +11,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.sb3.ppo import evaluate_samples
 from allocenv.agents.shards.agent import ShardedAgent
 from allocenv.agents.shards.rank import Rank, rank_count
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, Hooks, train
 from tests.support.sharded import sharded_config
 from tests.support.training import assert_same_weights
 
@@ -94,9 +94,9 @@ def test_a_resumed_run_has_the_weights_of_an_unbroken_one(tiny, tmp_path, agent)
         trainable.is_stopped = trainable.steps_done == 32
 
     config = tiny(agent, shards=2)
-    train(config, tmp_path / "whole", progress=False)
-    assert not train(config, tmp_path / "broken", progress=False, iteration_callback=stop_halfway).finished
-    train(config, tmp_path / "broken", progress=False)
+    train(config, tmp_path / "whole", display=QUIET)
+    assert not train(config, tmp_path / "broken", hooks=Hooks(iteration_callback=stop_halfway), display=QUIET).finished
+    train(config, tmp_path / "broken", display=QUIET)
 
     assert_same_weights(tmp_path / "whole", tmp_path / "broken")
 

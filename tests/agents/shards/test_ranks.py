@@ -18,7 +18,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.shards.agent import ShardedAgent
 from allocenv.agents.shards.ranks import call_workers, local_ranks
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, train
 from tests.support.paths import ROOT
 from tests.support.sharded import last_saved_step, sharded_config
 from tests.support.training import assert_same_weights
@@ -32,7 +32,7 @@ TWO_RANKS = partial(ShardedAgent, start_ranks=partial(local_ranks, n_processes=2
 @pytest.fixture(scope="module")
 def unbroken_run(tmp_path_factory):
     """The run of `sharded_config` in one process."""
-    return train(sharded_config(), tmp_path_factory.mktemp("unbroken"), progress=False).folder
+    return train(sharded_config(), tmp_path_factory.mktemp("unbroken"), display=QUIET).folder
 
 
 def workers_of(process):
@@ -74,11 +74,11 @@ def test_after_a_fault_no_worker_is_left_and_one_process_resumes(
 
     options = {"build_agent_fn": TWO_RANKS, "iteration_callback": shorten_timeout if fault == "hang" else None}
     with pytest.raises(error, match=message):
-        train(sharded_config(), run, progress=False, **options)
+        train(sharded_config(), run, display=QUIET, **options)
 
     assert set(workers_of(psutil.Process())) <= set(earlier_workers)
     assert last_saved_step(run) > 0
-    train(sharded_config(), run, progress=False)
+    train(sharded_config(), run, display=QUIET)
     assert_same_weights(run, unbroken_run)
 
 
@@ -126,5 +126,5 @@ def test_a_command_on_many_cores_has_a_rank_for_each_shard_and_stops_in_order(tm
     assert "Stopped at step" in messages
     assert not any(worker.is_running() for worker in workers)
 
-    train(config, run, progress=False)
-    assert_same_weights(run, train(config, tmp_path / "unbroken", progress=False).folder)
+    train(config, run, display=QUIET)
+    assert_same_weights(run, train(config, tmp_path / "unbroken", display=QUIET).folder)

@@ -8,7 +8,7 @@ import pytest
 
 import allocenv
 from allocenv.agents.training.history import ValidationHistory
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, Hooks, Scoring, train
 from allocenv.agents.training.tensorboard import read_scalars
 from allocenv.agents.training.validation import MeanMetrics
 
@@ -80,7 +80,7 @@ def test_no_magnitude_of_a_cost_stands_for_an_invalid_episode():
     ],
 )
 def test_load_the_messages_and_tensorboard_agree_on_the_choice(first, last, step, message, tiny, tmp_path, capsys):
-    train(tiny(total_steps=16, keep_checkpoints=1), tmp_path, evaluate_fn=evaluator_of([first, last]))
+    train(tiny(total_steps=16, keep_checkpoints=1), tmp_path, scoring=Scoring(evaluate_fn=evaluator_of([first, last])))
 
     assert allocenv.load(tmp_path).checkpoint.step == step
     last_line = capsys.readouterr().err.splitlines()[-1]
@@ -100,27 +100,40 @@ def test_stops_do_not_change_the_choice(decline, chosen_steps, tiny, tmp_path):
     evaluate = evaluator_of([DIFFICULTY, DIFFICULTY + NOISE + decline, DIFFICULTY - NOISE + decline])
 
     for step in chosen_steps:
-        train(config, tmp_path, progress=False, evaluate_fn=evaluate, iteration_callback=stop_from_step_32)
+        train(
+            config,
+            tmp_path,
+            scoring=Scoring(evaluate_fn=evaluate),
+            hooks=Hooks(iteration_callback=stop_from_step_32),
+            display=QUIET,
+        )
         assert allocenv.load(tmp_path).checkpoint.step == step
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("costs", "step"), [([2.0, 2.02, 2.01], 0), ([2.0, 1.98, 2.01], 16), ([2.0, 1.98, 1.99], 32)])
 def test_a_fine_tuning_never_ends_behind_its_start_even_on_one_instance(costs, step, tiny, tmp_path):
-    train(tiny(total_steps=16), tmp_path / "start", progress=False)
+    train(tiny(total_steps=16), tmp_path / "start", display=QUIET)
     config = replace(tiny(total_steps=32, eval_every=16), init=str(tmp_path / "start"))
 
-    train(config, tmp_path / "tuned", progress=False, evaluate_fn=evaluator_of([cost] for cost in costs))
+    train(
+        config, tmp_path / "tuned", scoring=Scoring(evaluate_fn=evaluator_of([cost] for cost in costs)), display=QUIET
+    )
 
     assert allocenv.load(tmp_path / "tuned").checkpoint.step == step
 
 
 @pytest.mark.slow
 def test_nor_does_it_after_a_resume(tiny, tmp_path):
-    train(tiny(total_steps=16), tmp_path / "start", progress=False)
+    train(tiny(total_steps=16), tmp_path / "start", display=QUIET)
 
     for total_steps, costs in ((16, [2.0, 2.02]), (32, [2.01])):
         config = replace(tiny(total_steps=total_steps, eval_every=16), init=str(tmp_path / "start"))
-        train(config, tmp_path / "tuned", progress=False, evaluate_fn=evaluator_of([cost] for cost in costs))
+        train(
+            config,
+            tmp_path / "tuned",
+            scoring=Scoring(evaluate_fn=evaluator_of([cost] for cost in costs)),
+            display=QUIET,
+        )
 
     assert allocenv.load(tmp_path / "tuned").checkpoint.step == 0

@@ -18,7 +18,7 @@ from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.algorithms import PPOAgent
 from allocenv.agents.training.baselines import BaselineResults
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, Scoring, train
 from allocenv.core.batch import Batch
 from allocenv.problems.registry import make_problem
 from allocenv.utils.display.shell import command_line
@@ -53,7 +53,7 @@ def sessions_of(run):
 def test_a_run_stores_its_config_versions_evaluations_and_checkpoints(tiny, evaluate_fn, tmp_path):
     config = tiny(total_steps=64)
 
-    result = train(config, tmp_path, progress=False, evaluate_fn=evaluate_fn, baselines=BASELINES)
+    result = train(config, tmp_path, scoring=Scoring(evaluate_fn=evaluate_fn, baselines=BASELINES), display=QUIET)
 
     assert result.finished
     assert result.step == 64
@@ -75,7 +75,7 @@ def test_a_run_stores_its_config_versions_evaluations_and_checkpoints(tiny, eval
 
 @pytest.mark.slow
 def test_a_loaded_agent_acts_as_the_trained_one_and_leaves_the_global_generator_alone(tiny, evaluate_fn, tmp_path):
-    result = train(tiny(total_steps=32), tmp_path, progress=False, evaluate_fn=evaluate_fn)
+    result = train(tiny(total_steps=32), tmp_path, scoring=Scoring(evaluate_fn=evaluate_fn), display=QUIET)
     torch.manual_seed(3)
     rng_state = torch.get_rng_state()
 
@@ -87,7 +87,7 @@ def test_a_loaded_agent_acts_as_the_trained_one_and_leaves_the_global_generator_
 
 @pytest.mark.slow
 def test_the_weights_of_the_set_network_fit_larger_instances(tiny, larger_problem, tmp_path):
-    train(tiny(total_steps=16), tmp_path, progress=False)
+    train(tiny(total_steps=16), tmp_path, display=QUIET)
     batch = Batch(larger_problem, 2)
     batch.reset(0)
 
@@ -98,7 +98,7 @@ def test_the_weights_of_the_set_network_fit_larger_instances(tiny, larger_proble
 
 @pytest.mark.slow
 def test_the_weights_of_a_fixed_size_network_are_refused_for_larger_instances(tiny, larger_problem, tmp_path):
-    train(tiny("sb3_contrib:RecurrentPPO", total_steps=16), tmp_path, progress=False)
+    train(tiny("sb3_contrib:RecurrentPPO", total_steps=16), tmp_path, display=QUIET)
 
     message = r"expects slots .* bins \(3, \d+\).* environment has slots .* bins \(5, \d+\)"
     with pytest.raises(ValueError, match=message):
@@ -124,7 +124,7 @@ def test_a_training_has_25_evaluations_and_two_early_ones_unless_its_config_says
     config = RunConfig.load(tiny().to_dict(), {"agent_params": {"n_steps": 2, "batch_size": 4, "n_epochs": 1}})
     config = replace(config, train=replace(config.train, eval_every=None, total_steps=16 * 24))
 
-    train(config, tmp_path, progress=False, evaluate_fn=lambda policy: {"objective": 0.5})
+    train(config, tmp_path, scoring=Scoring(evaluate_fn=lambda policy: {"objective": 0.5}), display=QUIET)
 
     assert [each["step"] for each in results_of(tmp_path)["evaluations"]] == [0, 4, 8, *range(16, 385, 16)]
 
@@ -136,8 +136,8 @@ def test_evaluations_that_draw_random_numbers_do_not_change_the_training(tiny, e
         np.random.rand(5)  # noqa: NPY002
         return evaluate_fn(policy)
 
-    train(tiny(), tmp_path / "with", progress=False, evaluate_fn=evaluate_with_global_generators)
-    train(tiny(), tmp_path / "without", progress=False)
+    train(tiny(), tmp_path / "with", scoring=Scoring(evaluate_fn=evaluate_with_global_generators), display=QUIET)
+    train(tiny(), tmp_path / "without", display=QUIET)
 
     assert_same_weights(tmp_path / "with", tmp_path / "without")
 
@@ -151,8 +151,8 @@ def test_baselines_that_arrive_late_are_stored_and_do_not_change_the_training(ti
         yield BaselineResults(BASELINES)
 
     config = tiny(total_steps=16)  # one iteration, so the training ends first
-    train(config, tmp_path / "with", progress=False, evaluate_fn=evaluate_fn, baselines=slow_baselines)
-    train(config, tmp_path / "without", progress=False, evaluate_fn=evaluate_fn)
+    train(config, tmp_path / "with", scoring=Scoring(evaluate_fn=evaluate_fn, baselines=slow_baselines), display=QUIET)
+    train(config, tmp_path / "without", scoring=Scoring(evaluate_fn=evaluate_fn), display=QUIET)
 
     assert results_of(tmp_path / "with")["baselines"] == BASELINES
     assert_same_weights(tmp_path / "with", tmp_path / "without")
@@ -163,7 +163,9 @@ def test_a_failing_baseline_is_reported_and_the_training_finishes(tiny, evaluate
         yield BaselineResults()
         raise KeyError("no such machine")
 
-    result = train(tiny(total_steps=16), tmp_path, evaluate_fn=evaluate_fn, baselines=failing_baselines)
+    result = train(
+        tiny(total_steps=16), tmp_path, scoring=Scoring(evaluate_fn=evaluate_fn, baselines=failing_baselines)
+    )
 
     assert result.finished
     assert "No baselines: KeyError: 'no such machine'" in caplog.text
@@ -174,30 +176,30 @@ def test_a_failing_baseline_is_reported_and_the_training_finishes(tiny, evaluate
 
 @pytest.mark.slow
 def test_a_finished_run_continues_only_if_given_more_steps(tiny, tmp_path):
-    train(tiny(total_steps=32), tmp_path, progress=False)
+    train(tiny(total_steps=32), tmp_path, display=QUIET)
 
-    assert train(tiny(total_steps=32), tmp_path, progress=False).step == 32
-    assert train(tiny(total_steps=64), tmp_path, progress=False).step == 64
+    assert train(tiny(total_steps=32), tmp_path, display=QUIET).step == 32
+    assert train(tiny(total_steps=64), tmp_path, display=QUIET).step == 64
     assert len(sessions_of(tmp_path)) == 2
 
 
 @pytest.mark.slow
 def test_a_run_is_not_resumed_with_another_config(tiny, tmp_path):
-    train(tiny(total_steps=16), tmp_path, progress=False)
+    train(tiny(total_steps=16), tmp_path, display=QUIET)
     other_config = tiny(total_steps=16, learning_rate=1)
 
     message = r"trained with train.learning_rate=0.01, and you asked for train.learning_rate=1.0"
     with pytest.raises(ConfigError, match=message):
-        train(other_config, tmp_path, progress=False)
+        train(other_config, tmp_path, display=QUIET)
 
-    assert train(other_config, tmp_path, progress=False, resume=False).finished
+    assert train(other_config, tmp_path, resume=False, display=QUIET).finished
 
 
 @pytest.mark.slow
 def test_a_run_with_a_damaged_last_checkpoint_resumes_from_the_one_before(tiny, tmp_path, capsys):
     longer = tiny(total_steps=112, learning_rate_decay=False)
-    intact = train(longer, tmp_path / "intact", progress=False)
-    damaged = train(tiny(total_steps=64, learning_rate_decay=False), tmp_path / "damaged", progress=False)
+    intact = train(longer, tmp_path / "intact", display=QUIET)
+    damaged = train(tiny(total_steps=64, learning_rate_decay=False), tmp_path / "damaged", display=QUIET)
     with open(damaged.last / "arrays.safetensors", "r+b") as file:
         file.seek(-3, os.SEEK_END)
         file.write(b"?")
@@ -212,25 +214,27 @@ def test_a_run_with_a_damaged_last_checkpoint_resumes_from_the_one_before(tiny, 
 @pytest.mark.slow
 def test_a_run_that_lost_its_checkpoints_restarts_only_on_request(tiny, evaluate_fn, tmp_path):
     config = tiny(total_steps=32)
-    train(config, tmp_path, progress=False, evaluate_fn=evaluate_fn)
+    train(config, tmp_path, scoring=Scoring(evaluate_fn=evaluate_fn), display=QUIET)
     shutil.rmtree(tmp_path / "checkpoints")
 
     with pytest.raises(CheckpointError, match=r"had reached step 32 \(to restart from step 0, pass --no-resume"):
-        train(config, tmp_path, progress=False, evaluate_fn=evaluate_fn)
+        train(config, tmp_path, scoring=Scoring(evaluate_fn=evaluate_fn), display=QUIET)
 
     assert (tmp_path / "results.json").is_file()
-    assert train(config, tmp_path, progress=False, resume=False).finished
+    assert train(config, tmp_path, resume=False, display=QUIET).finished
 
 
 @pytest.mark.slow
 def test_a_run_folder_is_locked_for_as_long_as_it_trains(tiny, tmp_path):
     def start_a_second_training(policy):
         with pytest.raises(InputError, match="another training running in it"):
-            train(tiny(total_steps=16), tmp_path, progress=False)
+            train(tiny(total_steps=16), tmp_path, display=QUIET)
         return {"objective": 0.5}
 
-    assert train(tiny(total_steps=16), tmp_path, progress=False, evaluate_fn=start_a_second_training).finished
-    assert train(tiny(total_steps=32), tmp_path, progress=False).finished
+    assert train(
+        tiny(total_steps=16), tmp_path, scoring=Scoring(evaluate_fn=start_a_second_training), display=QUIET
+    ).finished
+    assert train(tiny(total_steps=32), tmp_path, display=QUIET).finished
 
 
 @pytest.mark.slow
@@ -253,7 +257,7 @@ def test_ctrl_c_finishes_the_iteration_saves_it_and_says_how_to_resume(tiny, tmp
     assert read_header(Checkpoints(folder / "checkpoints").find("last")).step == 32
     assert str(interrupt.value).endswith(f"allocenv train {command_line(folder)}")
     assert signal.getsignal(signal.SIGINT) is original_handler
-    assert train(tiny(), folder, progress=False).finished
+    assert train(tiny(), folder, display=QUIET).finished
 
 
 @pytest.mark.slow
@@ -268,7 +272,7 @@ def test_a_run_that_stops_before_it_is_validated_again_is_not_loaded_with_its_in
 
     monkeypatch.setattr(PPOAgent, "run_iteration", press_ctrl_c)
 
-    train(tiny(), tmp_path, evaluate_fn=evaluate_fn)
+    train(tiny(), tmp_path, scoring=Scoring(evaluate_fn=evaluate_fn))
 
     best, last = (TrainedAgent.from_run(tmp_path, which).weights for which in ("best", "last"))
     torch.testing.assert_close(best, last, rtol=0, atol=0)

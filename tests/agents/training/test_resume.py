@@ -9,7 +9,7 @@ import pytest
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files.checkpoint import Checkpoints, read_checkpoint, read_header
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, train
 from allocenv.wrappers.sb3 import AllocVecEnv
 
 pytestmark = pytest.mark.slow
@@ -79,8 +79,8 @@ def test_a_run_resumes_exactly_after_sigkill(tiny_file, tmp_path, agent, moment,
     assert process.returncode == -signal.SIGKILL
     assert header.step == saved_step
 
-    train(RunConfig.load(file), tmp_path / "killed", progress=False)
-    train(RunConfig.load(file), tmp_path / "uninterrupted", progress=False)
+    train(RunConfig.load(file), tmp_path / "killed", display=QUIET)
+    train(RunConfig.load(file), tmp_path / "uninterrupted", display=QUIET)
 
     assert_same_training_state(tmp_path / "killed", tmp_path / "uninterrupted")
 
@@ -92,7 +92,7 @@ def test_a_run_resumes_exactly_after_sigkill(tiny_file, tmp_path, agent, moment,
 def test_a_run_resumes_exactly_after_an_error_in_a_rollout(tiny, tmp_path, monkeypatch, agent):
     monkeypatch.setattr("allocenv.agents.engines.trainings.start_baselines", lambda *args: iter([]))
     config = tiny(agent)
-    train(config, tmp_path / "uninterrupted", progress=False)
+    train(config, tmp_path / "uninterrupted", display=QUIET)
 
     step_wait = AllocVecEnv.step_wait
     call_numbers = itertools.count(1)
@@ -104,7 +104,7 @@ def test_a_run_resumes_exactly_after_an_error_in_a_rollout(tiny, tmp_path, monke
 
     monkeypatch.setattr(AllocVecEnv, "step_wait", fail_once)
     with pytest.raises(OSError, match="full"):
-        train(config, tmp_path / "resumed", progress=False)
-    train(config, tmp_path / "resumed", progress=False)
+        train(config, tmp_path / "resumed", display=QUIET)
+    train(config, tmp_path / "resumed", display=QUIET)
 
     assert_same_training_state(tmp_path / "resumed", tmp_path / "uninterrupted")

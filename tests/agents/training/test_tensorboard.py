@@ -10,7 +10,7 @@ from tensorboard.summary.writer import event_file_writer
 
 from allocenv.agents.sb3.algorithms import PPOAgent
 from allocenv.agents.training.baselines import BaselineResults
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, Scoring, train
 from allocenv.agents.training.tensorboard import PICTURE_TAG, TensorBoardWriter, read_scalars
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 
@@ -56,7 +56,12 @@ def late_baselines(n_polls):
 @pytest.mark.slow
 def test_a_run_logs_returns_losses_and_speed_and_shares_a_chart_with_its_baselines(tiny, tmp_path):
     config = tiny(total_steps=64, eval_every=16)
-    train(config, tmp_path, progress=False, evaluate_fn=constant_objective, baselines={"greedy": {"objective": 0.5}})
+    train(
+        config,
+        tmp_path,
+        scoring=Scoring(evaluate_fn=constant_objective, baselines={"greedy": {"objective": 0.5}}),
+        display=QUIET,
+    )
 
     events = read_events(tmp_path)
     tags = set(events.Tags()["scalars"])
@@ -72,7 +77,12 @@ def test_a_run_logs_returns_losses_and_speed_and_shares_a_chart_with_its_baselin
 def test_the_score_is_the_first_chart_on_the_page(tiny, tmp_path):
     metrics = {"cost": 1.0, "objective": 0.25, "return": 2.0}
     config = tiny(total_steps=16)
-    train(config, tmp_path, progress=False, evaluate_fn=lambda policy: metrics, baselines=late_baselines(0))
+    train(
+        config,
+        tmp_path,
+        scoring=Scoring(evaluate_fn=lambda policy: metrics, baselines=late_baselines(0)),
+        display=QUIET,
+    )
 
     tags = read_events(tmp_path).Tags()
 
@@ -82,7 +92,7 @@ def test_the_score_is_the_first_chart_on_the_page(tiny, tmp_path):
 
 def test_a_finished_run_shows_its_hyperparameters_beside_its_score(tiny, tmp_path):
     config = tiny(total_steps=16, learning_rate=0.5)
-    train(config, tmp_path, progress=False, evaluate_fn=constant_objective, baselines=late_baselines(5))
+    train(config, tmp_path, scoring=Scoring(evaluate_fn=constant_objective, baselines=late_baselines(5)), display=QUIET)
 
     events = read_events(tmp_path)
     hparams, metric_tags = hparams_row(events)
@@ -95,7 +105,7 @@ def test_a_finished_run_shows_its_hyperparameters_beside_its_score(tiny, tmp_pat
 
 
 def test_a_run_without_evaluations_shows_the_metrics_of_its_training_episodes(tiny, tmp_path):
-    train(tiny(total_steps=16), tmp_path, progress=False)
+    train(tiny(total_steps=16), tmp_path, display=QUIET)
 
     events = read_events(tmp_path)
     _, metric_tags = hparams_row(events)
@@ -115,11 +125,11 @@ def test_events_after_the_last_checkpoint_are_dropped_on_resume(tiny, tmp_path, 
 
     monkeypatch.setattr(PPOAgent, "run_iteration", crash_at_step_64)
     with pytest.raises(RuntimeError):
-        train(config, tmp_path, progress=False, evaluate_fn=constant_objective)
+        train(config, tmp_path, scoring=Scoring(evaluate_fn=constant_objective), display=QUIET)
     assert steps(read_events(tmp_path), "train/vm/loss") == [8, 16, 24]
 
     monkeypatch.setattr(PPOAgent, "run_iteration", run_iteration)
-    train(config, tmp_path, progress=False, evaluate_fn=constant_objective)
+    train(config, tmp_path, scoring=Scoring(evaluate_fn=constant_objective), display=QUIET)
 
     events = read_events(tmp_path)
     assert steps(events, "train/vm/loss") == [8, 16, 24, 32, 40]
@@ -152,7 +162,12 @@ def test_new_baselines_replace_all_old_lines(tmp_path):
 def test_every_evaluation_gets_one_score_even_if_the_baselines_are_late_and_the_run_is_resumed(tiny, tmp_path):
     for total_steps in (32, 64):
         config = tiny(total_steps=total_steps, eval_every=16)
-        train(config, tmp_path, progress=False, evaluate_fn=constant_objective, baselines=late_baselines(2))
+        train(
+            config,
+            tmp_path,
+            scoring=Scoring(evaluate_fn=constant_objective, baselines=late_baselines(2)),
+            display=QUIET,
+        )
 
     assert points(read_events(tmp_path), "eval/vm/score") == [(step, 0.5) for step in (0, 8, 16, 24, 32)]
 
@@ -161,7 +176,12 @@ def test_an_evaluation_with_invalid_episodes_has_no_score(tiny, tmp_path):
     results = iter([{"objective": 0.0, "return": 0.0, "invalid": 0.5}, {"objective": 0.25}])
     config = tiny(total_steps=16)
 
-    train(config, tmp_path, progress=False, evaluate_fn=lambda policy: next(results), baselines=late_baselines(0))
+    train(
+        config,
+        tmp_path,
+        scoring=Scoring(evaluate_fn=lambda policy: next(results), baselines=late_baselines(0)),
+        display=QUIET,
+    )
 
     assert points(read_events(tmp_path), "eval/vm/score") == [(8, 0.5)]
 

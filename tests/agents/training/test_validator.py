@@ -9,7 +9,7 @@ import torch
 
 from allocenv.agents.files.checkpoint import read_checkpoint
 from allocenv.agents.training import validator
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, Scoring, train
 from allocenv.agents.training.tensorboard import read_scalars
 from allocenv.agents.training.validation import Validation
 from allocenv.agents.two_stage.agent import TwoStageAgent
@@ -37,7 +37,13 @@ def every_validation_is_slow(monkeypatch):
 
 
 def train_with_validation(config, folder, processes=2, **options):
-    return train(config, folder, progress=False, evaluate_fn=Validation.of(config), processes=processes, **options)
+    return train(
+        config,
+        folder,
+        scoring=Scoring(evaluate_fn=Validation.of(config), processes=processes),
+        display=QUIET,
+        **options,
+    )
 
 
 def evaluations_of(run):
@@ -86,7 +92,7 @@ def test_a_users_function_keeps_its_effects(tiny, tmp_path):
         policies.append(policy)
         return make_evaluator(config)(policy)
 
-    train(config, tmp_path, progress=False, evaluate_fn=evaluate, processes=2)
+    train(config, tmp_path, scoring=Scoring(evaluate_fn=evaluate, processes=2), display=QUIET)
 
     assert len(policies) == 7
 

@@ -14,7 +14,7 @@ from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.engines.builders import agent_builder
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.loading.trained import TrainedAgent
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, train
 from allocenv.agents.training.validation import Validation
 from allocenv.agents.two_stage.episode_groups import GroupVecEnv, mean_of_others
 from allocenv.core.arrays import named_arrays
@@ -177,9 +177,9 @@ def test_every_problem_trains_with_groups(problem, critic):
 def test_a_resumed_run_ends_with_the_same_weights(critic, n_steps, tmp_path):
     config = group_config(critic=critic, n_steps=n_steps)
     config = replace(config, train=replace(config.train, learning_rate_decay=False))  # a decay depends on the total
-    train(config, tmp_path / "whole", progress=False)
-    train(replace(config, train=replace(config.train, total_steps=40)), tmp_path / "resumed", progress=False)
-    train(config, tmp_path / "resumed", progress=False)
+    train(config, tmp_path / "whole", display=QUIET)
+    train(replace(config, train=replace(config.train, total_steps=40)), tmp_path / "resumed", display=QUIET)
+    train(config, tmp_path / "resumed", display=QUIET)
 
     whole = TrainedAgent.from_run(tmp_path / "whole", "last").weights
     resumed = TrainedAgent.from_run(tmp_path / "resumed", "last").weights
@@ -188,7 +188,7 @@ def test_a_resumed_run_ends_with_the_same_weights(critic, n_steps, tmp_path):
 
 @pytest.mark.slow
 def test_tensorboard_shows_the_episodes_and_the_losses(tmp_path):
-    result = train(group_config(critic=False), tmp_path, progress=False)
+    result = train(group_config(critic=False), tmp_path, display=QUIET)
     events = EventAccumulator(str(tmp_path)).Reload()
 
     objective_tag = "rollout/task/net value earned, higher is better"
@@ -210,7 +210,7 @@ def test_a_network_of_ones_own_learns_without_a_critic(tmp_path):
     objectives = {"step-0000000000": [], "last": []}
     for seed in range(3):
         folder = tmp_path / str(seed)
-        train(replace(config, seed=seed), folder, progress=False)
+        train(replace(config, seed=seed), folder, display=QUIET)
         for checkpoint, values in objectives.items():
             values.append(validation(TrainedAgent.from_run(folder, checkpoint).build().policy())["objective"])
 
@@ -221,7 +221,7 @@ def test_a_network_of_ones_own_learns_without_a_critic(tmp_path):
 
 def test_groups_must_divide_the_environments(tmp_path):
     with pytest.raises(ConfigError, match=r"group_size.*a divisor of train\.n_envs, 6"):
-        train(group_config(group_size=4), tmp_path, progress=False)
+        train(group_config(group_size=4), tmp_path, display=QUIET)
 
 
 def test_an_episode_needs_a_critic_or_a_group():
@@ -238,7 +238,7 @@ def test_a_run_with_groups_trains_on_a_cluster(tmp_path):
     config = group_config(total_steps=100, critic=False)
     config = replace(config, train=replace(config.train, shards=2))
     with agent_builder(config, EngineOptions("ray")) as build_on_cluster:
-        run = train(config, tmp_path, progress=False, build_agent_fn=build_on_cluster)
+        run = train(config, tmp_path, build_agent_fn=build_on_cluster, display=QUIET)
 
     events = EventAccumulator(str(run.folder)).Reload()
     first_point = events.Scalars("rollout/task/ep_len_mean")[0]

@@ -193,7 +193,7 @@ def test_a_run_keeps_its_weights_but_no_replay_buffer():
     assert not results.failures
     assert sum(file.stat().st_size for file in folder.rglob("*")) < 1_000_000  # the buffer has over 50 MB
     with pytest.raises(allocenv.UserError, match="has kept only its weights"):
-        loop.train(RunConfig.load(folder / "config.toml"), folder, progress=False)
+        loop.train(RunConfig.load(folder / "config.toml"), folder, display=loop.QUIET)
 
 
 @pytest.mark.slow

@@ -15,7 +15,8 @@ from allocenv.problems.vm.cluster.cluster import PM, VM
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import moves_of, target_of
 from allocenv.problems.vm.solvers.registry import SOLVERS, as_solver
-from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
+from allocenv.tools.vm.search.search import PortfolioSearch
 from tests.support.small_clusters import random_cluster
 from tests.support.vm_crowded_clusters import crowded_cluster
 
@@ -185,7 +186,9 @@ def test_planning_continues_only_while_cheaper_moves_could_empty_as_many_machine
     first, second = map(solver_that_moves, order)
     solvers = {"first": SolverSpec(first, "quick"), "second": SolverSpec(second, "anytime")}
 
-    plan = plan_snapshot(cluster, "empty", max_moves=1, seconds=1.0, solvers=solvers).document
+    plan = plan_snapshot(
+        cluster, PlanRequest("empty", max_moves=1), seconds=1.0, search=PortfolioSearch(solvers=solvers)
+    ).document
 
     assert [move.vm for move in plan.moves] == ["cheap"]
     assert calls == expected_calls

@@ -10,7 +10,7 @@ import pytest
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.tools.vm.check.replay import check_plan
 from allocenv.tools.vm.output.export import TAINT, export_commands
-from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 from benchmarks.clusters.kubernetes_objects import ZONE, node
 from tests.support.control_plane import INSTALLED, PROGRAMS, control_plane, disruption_budget, wait_for, workload
 
@@ -37,7 +37,7 @@ def plane(running):
 def plan_and_export(plane, allow=(), **options):
     """Return the plan for the cluster as it is now, and its script."""
     snapshot = read_cluster(plane.snapshot(plane.folder / "cluster.json"), allow=allow)
-    plan = plan_snapshot(snapshot, seconds=0.5, **options).document
+    plan = plan_snapshot(snapshot, PlanRequest(**options), seconds=0.5).document
     (plane.folder / "commands").write_text(export_commands(plan, "kubectl"))
     return plan, plane.folder / "commands"
 

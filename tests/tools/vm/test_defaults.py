@@ -17,7 +17,7 @@ from allocenv.tools.vm.output.picture import draw_small_plan
 from allocenv.tools.vm.output.report import remarks
 from allocenv.tools.vm.pipeline import plan_vm
 from allocenv.tools.vm.plan.document import Plan
-from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 from benchmarks.clusters.kubernetes_objects import HOST, cluster, node, pod
 from tests.reference.kubernetes_scheduler import ReferenceScheduler
 from tests.support.kubernetes_clusters import random_cluster
@@ -34,7 +34,7 @@ A, B, C = (Machine(name, zone=name) for name in "abc")
 def plan_for(path: Path, allow: tuple[str, ...] = (), seconds: float = 0.3, **options) -> Plan:
     snapshot = read_cluster(path, allow=allow, drain=options.get("drain_pms", ()))
     with counted():
-        return plan_snapshot(snapshot, seconds=seconds, **options).document
+        return plan_snapshot(snapshot, PlanRequest(**options), seconds=seconds).document
 
 
 def routes(plan: Plan) -> list[str]:

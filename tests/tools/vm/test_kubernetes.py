@@ -19,7 +19,8 @@ from allocenv.tools.vm.output.report import snapshot_lines
 from allocenv.tools.vm.output.summary import missed_goal_text
 from allocenv.tools.vm.pipeline import plan_vm
 from allocenv.tools.vm.plan.document import Plan
-from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
+from allocenv.tools.vm.search.search import PortfolioSearch
 from allocenv.utils.errors import InputError
 from benchmarks.clusters.kubernetes_objects import DRIVER, ZONE, budget, claim, cluster, disk, node, pod, volume
 from tests.reference.kubernetes_scheduler import ReferenceScheduler
@@ -51,7 +52,9 @@ def plan_for(
 ) -> Plan:
     """Return the exact solver's plan for the objects, after the reference scheduler has accepted each step."""
     snapshot = read_kubernetes(Path("x"), json.dumps(cluster(*items)), allow)
-    plan = plan_snapshot(snapshot, seconds=seconds, solvers={"exact": solvers["exact"]}, **options).document
+    plan = plan_snapshot(
+        snapshot, PlanRequest(**options), seconds=seconds, search=PortfolioSearch(solvers={"exact": solvers["exact"]})
+    ).document
     reference = ReferenceScheduler(cluster(*items), allow)
 
     assert [reference.move(move.vm, move.from_pm, move.to_pm) for move in plan.moves] == [None] * len(plan.moves)
@@ -149,7 +152,7 @@ def test_a_pod_that_is_not_ready_only_moves_if_it_must() -> None:
     assert plan.pinned["are not ready, and may not become ready elsewhere either"] == 1
 
     snapshot = read_kubernetes(Path("x"), json.dumps(cluster(A, B, unready)), drain=["a"])
-    assert moves(plan_snapshot(snapshot, drain_pms=["a"]).document) == {"x-1 -> b"}
+    assert moves(plan_snapshot(snapshot, PlanRequest(drain_pms=["a"])).document) == {"x-1 -> b"}
 
 
 @pytest.mark.parametrize(("other", "is_reported"), [("1", True), ("2", False)])
@@ -360,7 +363,12 @@ def test_memory_that_fits_to_the_last_byte_fits(offered: str, asked: tuple[str, 
 def test_a_goal_is_a_share_or_number_of_machines_to_empty(goal: float, emptied: int, message: str) -> None:
     pods = [pod("x-1", "a"), pod("y-1", "b"), pod("z-1", "c")]
     snapshot = read_kubernetes(Path("x"), json.dumps(cluster(A, B, C, *pods)))
-    planned = plan_snapshot(snapshot, "empty", seconds=60.0, goal=goal, solvers={"exact": SOLVERS["exact"]})
+    planned = plan_snapshot(
+        snapshot,
+        PlanRequest("empty", goal=goal),
+        seconds=60.0,
+        search=PortfolioSearch(solvers={"exact": SOLVERS["exact"]}),
+    )
 
     assert len(planned.document.emptied) == len(planned.moves) == emptied
     assert message in missed_goal_text(planned)
@@ -390,7 +398,7 @@ def test_the_figure_shows_the_resource_that_a_pending_pod_lacks() -> None:
     driver = {"kind": "CSINode", "metadata": {"name": "a"}, "spec": limits}
     stored = pod("big-1", None, "3", "1G", spec={"volumes": [disk("data")]})
     snapshot = read_kubernetes(Path("x"), json.dumps(cluster(A, driver, claim("data", "v"), volume("v"), stored)))
-    planned = plan_snapshot(snapshot, seconds=60.0, solvers={"exact": SOLVERS["exact"]})
+    planned = plan_snapshot(snapshot, seconds=60.0, search=PortfolioSearch(solvers={"exact": SOLVERS["exact"]}))
     title = draw_overview(snapshot, planned.problem.compiled_objective, planned.moves).get_suptitle()
 
     assert title.startswith("3-core fragment rate")
@@ -473,7 +481,7 @@ def test_a_quantity_in_words_is_refused_with_its_pod(tmp_path: Path) -> None:
 )
 def test_cases_from_the_field(file: str, n_moves: int, emptied: int, placed: int) -> None:
     snapshot = read_cluster(CASES / file)
-    plan = plan_snapshot(snapshot, seconds=60.0, solvers={"exact": SOLVERS["exact"]}).document
+    plan = plan_snapshot(snapshot, seconds=60.0, search=PortfolioSearch(solvers={"exact": SOLVERS["exact"]})).document
 
     assert len(plan.moves) == n_moves
     assert sum(pending.pm is not None for pending in plan.pending) == placed
@@ -500,10 +508,10 @@ def test_the_control_plane_is_emptied_only_on_demand() -> None:
     dns = pod("dns-1", "a", "100m", namespace="kube-system", spec={"tolerations": [taint | {"operator": "Exists"}]})
     items = json.dumps(cluster(node("a", taints=[taint]), B, dns, pod("x-1", "b", owner=None)))
 
-    assert plan_snapshot(read_kubernetes(Path("x"), items), "empty", seconds=0.5).document.moves == ()
+    assert plan_snapshot(read_kubernetes(Path("x"), items), PlanRequest("empty"), seconds=0.5).document.moves == ()
 
     snapshot = read_kubernetes(Path("x"), items, drain=["a.x.net"])
-    assert plan_snapshot(snapshot, seconds=0.5, drain_pms=["a.x.net"]).document.emptied == ("a",)
+    assert plan_snapshot(snapshot, PlanRequest(drain_pms=["a.x.net"]), seconds=0.5).document.emptied == ("a",)
 
 
 def test_a_file_without_the_pods_of_all_namespaces_is_noticed() -> None:

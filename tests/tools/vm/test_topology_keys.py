@@ -8,7 +8,7 @@ import allocenv
 from allocenv.core.solving.clock import counted
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.tools.vm.check.replay import check_plan
-from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 from benchmarks.clusters.kubernetes_objects import ZONE, cluster, node, pod
 from tests.reference.kubernetes_scheduler import ReferenceScheduler
 from tests.support.kubernetes_clusters import REQUIRED
@@ -42,7 +42,7 @@ def drain(*items):
     """Return the plan that drains n0, after the reference scheduler and the check have accepted it."""
     snapshot = read_kubernetes("x", json.dumps(cluster(*items)), drain=["n0"])
     with counted():
-        plan = plan_snapshot(snapshot, seconds=0.2, drain_pms=["n0"]).document
+        plan = plan_snapshot(snapshot, PlanRequest(drain_pms=["n0"]), seconds=0.2).document
 
     reference = ReferenceScheduler(cluster(*items))
     assert not any(reference.move(move.vm, move.from_pm, move.to_pm) for move in plan.moves)

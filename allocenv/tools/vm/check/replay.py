@@ -24,7 +24,7 @@ from allocenv.tools.vm.plan.document import REPAIR_PREFIX, Move, Pending, Plan
 from allocenv.tools.vm.plan.gpus import gpu_change
 from allocenv.tools.vm.plan.transfers import Transfer, compile_for, drop_useless
 from allocenv.tools.vm.plan.violations import find_violations
-from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 from allocenv.tools.vm.search.drain import remaining_vms
 from allocenv.tools.vm.search.gangs import keep_startable
 from allocenv.tools.vm.search.gpu_models import SEE_SWITCH, keep_gpu_models, other_model_mask
@@ -92,7 +92,9 @@ def check_plan(plan: Plan, snapshot: Cluster, seconds: float = 0.0) -> tuple[lis
 
     transfers = replay.useful_transfers(legal_moves, repair_reasons)
     if seconds and plan.drain:
-        transfers += plan_snapshot(snapshot.after_moves(transfers), seconds=seconds, drain_pms=list(plan.drain)).moves
+        transfers += plan_snapshot(
+            snapshot.after_moves(transfers), PlanRequest(drain_pms=list(plan.drain)), seconds=seconds
+        ).moves
 
     remainder = make_plan(
         replay.cluster,

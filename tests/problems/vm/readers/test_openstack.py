@@ -9,7 +9,7 @@ from allocenv.problems.vm.readers import openstack_lists
 from allocenv.problems.vm.readers.parsing import read_json
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.tools.vm.output.export import export_commands
-from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 from allocenv.tools.vm.search.goals import default_objective
 from allocenv.utils.errors import InputError
 from tests.support.notes import words
@@ -114,7 +114,7 @@ def test_hosts_have_short_names_and_do_not_offer_their_reserved_memory(cloud_wit
 
 
 def test_a_host_is_emptied_and_the_script_names_the_server_by_its_uuid(cloud_with_disabled_host):
-    plan = plan_snapshot(cloud_with_disabled_host, "empty", seconds=SECONDS).document
+    plan = plan_snapshot(cloud_with_disabled_host, PlanRequest("empty"), seconds=SECONDS).document
 
     (move,) = plan.moves
     assert {move.from_pm, move.to_pm} == {"nova1", "nova2"}
@@ -128,7 +128,7 @@ def test_servers_leave_a_disabled_host_but_not_one_that_is_down(tmp_path):
     services = [service("nova1", "disabled"), service("nova2", "disabled"), service("nova3")]
     write_cloud(tmp_path, hosts, [server(1, "nova1"), server(2, "nova2")], services=services)
 
-    plan = plan_snapshot(read_cluster(tmp_path), seconds=SECONDS, drain_pms=["nova1", "nova2"]).document
+    plan = plan_snapshot(read_cluster(tmp_path), PlanRequest(drain_pms=["nova1", "nova2"]), seconds=SECONDS).document
 
     assert [(move.from_pm, move.to_pm) for move in plan.moves] == [("nova1", "nova3")]
     assert list(plan.drain["nova2"].values()) == ["runs on a host that is down"]
@@ -138,7 +138,7 @@ def test_a_host_with_unlisted_servers_is_not_emptied(tmp_path):
     hosts = [hypervisor("nova1", n_servers=2), hypervisor("nova2", n_servers=1), hypervisor("nova3", n_servers=1)]
     write_cloud(tmp_path, hosts, [server(1, "nova1"), server(2, "nova2"), server(3, "nova3")])
 
-    plan = plan_snapshot(read_cluster(tmp_path), "empty", seconds=SECONDS).document
+    plan = plan_snapshot(read_cluster(tmp_path), PlanRequest("empty"), seconds=SECONDS).document
 
     assert plan.emptied == ("nova2", "nova3")
     assert sum("--all-projects" in reason for reason in plan.pinned) == 1
@@ -236,7 +236,7 @@ def test_a_move_that_may_copy_a_disk_says_so(tmp_path):
     hosts = [hypervisor("nova1", n_servers=2), hypervisor("nova2")]
     write_cloud(tmp_path, hosts, servers, flavors=[flavor("1", "m1.large", Disk=80)])
 
-    plan = plan_snapshot(read_cluster(tmp_path), seconds=SECONDS, drain_pms=["nova1"]).document
+    plan = plan_snapshot(read_cluster(tmp_path), PlanRequest(drain_pms=["nova1"]), seconds=SECONDS).document
 
     mentions_disk = {server_name(move.vm): "may copy 80 GiB of disks" in move.reason for move in plan.moves}
     assert mentions_disk == {"web-1": True, "web-2": False}
@@ -255,7 +255,7 @@ def test_anti_affinity_and_availability_zones_restrict_moves(tmp_path):
 
     cluster = read_cluster(write_cloud(tmp_path, hosts, servers, groups=[group], services=services))
 
-    assert not plan_snapshot(cluster, "empty", seconds=SECONDS).document.moves
+    assert not plan_snapshot(cluster, PlanRequest("empty"), seconds=SECONDS).document.moves
 
 
 @pytest.mark.parametrize(("n_hosts", "broken_rules"), [(3, []), (2, ["soft-anti-affinity of group g"])])
@@ -264,7 +264,7 @@ def test_a_soft_rule_is_kept_if_there_is_room_and_reported_otherwise(tmp_path, n
     group = {"ID": "g", "Name": "web", "Policy": "soft-anti-affinity", "Members": [uuid(1), uuid(2)]}
     write_cloud(tmp_path, hosts[:n_hosts], [server(1, "nova1"), server(2, "nova2")], groups=[group])
 
-    plan = plan_snapshot(read_cluster(tmp_path), seconds=0.5, drain_pms=["nova1"]).document
+    plan = plan_snapshot(read_cluster(tmp_path), PlanRequest(drain_pms=["nova1"]), seconds=0.5).document
 
     assert plan.emptied == ("nova1",)
     assert list(plan.breaks) == broken_rules
@@ -354,7 +354,7 @@ def test_the_default_objective_makes_room_only_for_servers_that_nova_retries(tmp
 def test_a_failed_server_is_placed_on_request_if_there_is_room(tmp_path, nova2_vcpus, expected_host):
     cluster = cloud_with_unplaced_server(tmp_path, "ERROR", nova2_vcpus)
 
-    plan = plan_snapshot(cluster, "pending", seconds=0.5).document
+    plan = plan_snapshot(cluster, PlanRequest("pending"), seconds=0.5).document
 
     assert [entry.pm for entry in plan.pending] == [expected_host]
 
@@ -365,7 +365,7 @@ def test_a_failed_server_is_placed_on_request_if_there_is_room(tmp_path, nova2_v
 def drain_host_with_stopped_server(folder, allow=()):
     hosts = [hypervisor("nova1", n_servers=2), hypervisor("nova2")]
     write_cloud(folder, hosts, [server(1, "nova1"), server(2, "nova1", status="SHUTOFF")])
-    return plan_snapshot(read_cluster(folder, allow=allow), seconds=SECONDS, drain_pms=["nova1"]).document
+    return plan_snapshot(read_cluster(folder, allow=allow), PlanRequest(drain_pms=["nova1"]), seconds=SECONDS).document
 
 
 def run_script(plan, folder, new_host):

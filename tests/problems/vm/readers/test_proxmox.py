@@ -9,7 +9,7 @@ from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.tools.vm.check.replay import check_plan
 from allocenv.tools.vm.output.export import export_commands
 from allocenv.tools.vm.plan.document import Move, Plan
-from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 from allocenv.utils.errors import InputError
 from tests.support.troubled_clusters import GIB, write_json
 
@@ -71,7 +71,9 @@ def guest_id(vm_id):
 
 def plan_emptying(path, seconds=SECONDS):
     """Return a plan that empties nodes. The guests have similar names, so they would count as replicas by default."""
-    return plan_snapshot(read_cluster(path, allow=["replicas-together"]), "empty", seconds=seconds).document
+    return plan_snapshot(
+        read_cluster(path, allow=["replicas-together"]), PlanRequest("empty"), seconds=seconds
+    ).document
 
 
 # Nodes and guests
@@ -146,7 +148,7 @@ def test_local_storage_is_noted(folder_with_container):
 def test_a_container_leaves_a_drained_node_only_if_it_may_restart(folder_with_container):
     def drain(**options):
         cluster = read_cluster(folder_with_container, **options)
-        return plan_snapshot(cluster, seconds=SECONDS, drain_pms=["pve1"]).document
+        return plan_snapshot(cluster, PlanRequest(drain_pms=["pve1"]), seconds=SECONDS).document
 
     assert drain().drain == {"pve1": {"lxc/200 (vm-200)": "can only migrate by a restart (containers)"}}
     assert drain(allow=["offline"]).emptied == ("pve1",)
@@ -182,7 +184,7 @@ def test_a_half_finished_plan_is_checked_with_the_ratio_that_it_was_made_with(tm
     """The ratio is that of the fullest node before the first move."""
     resources = overcommitted_resources([6, 2, 2])
     write_lists(tmp_path, resources=resources)
-    plan = plan_snapshot(read_cluster(tmp_path), "empty", seconds=SECONDS).document
+    plan = plan_snapshot(read_cluster(tmp_path), PlanRequest("empty"), seconds=SECONDS).document
     assert plan.overcommit == {"the cluster": 1.5}
 
     first_move, _ = plan.moves
@@ -204,7 +206,7 @@ def test_the_ratio_rises_so_that_an_evenly_overcommitted_cluster_can_drain_a_nod
 
     assert cluster.overcommit == {"the cluster": 2.5}
     assert "and urgent moves (see --overcommit): 2.5" in cluster.notes[0].text
-    assert len(plan_snapshot(cluster, drain_pms=["pve1"], seconds=SECONDS).document.moves) == 6
+    assert len(plan_snapshot(cluster, PlanRequest(drain_pms=["pve1"]), seconds=SECONDS).document.moves) == 6
 
 
 # High availability
@@ -255,7 +257,7 @@ def targets_when_draining(folder, **ha_lists):
     write_lists(folder, cluster=[node("pve1"), node("pve2"), node("pve3"), *guests], **ha_lists)
 
     cluster = read_cluster(folder / "cluster.json", drain=["pve1"])
-    plan = plan_snapshot(cluster, seconds=0.5, drain_pms=["pve1"]).document
+    plan = plan_snapshot(cluster, PlanRequest(drain_pms=["pve1"]), seconds=0.5).document
     return {guest_id(move.vm): move.to_pm for move in plan.moves}
 
 

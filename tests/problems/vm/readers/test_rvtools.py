@@ -6,7 +6,7 @@ from openpyxl import Workbook
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.problems.vm.readers.rvtools_sheets import SheetColumns, parse_percentage, read_sheets
 from allocenv.tools.vm.output.export import validate_style
-from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 
 HOST_HEADER = "Host;Datacenter;Cluster;in Maintenance Mode;# Cores;# Memory"
 
@@ -98,5 +98,5 @@ def test_vms_with_rules_other_than_anti_affinity_are_pinned(cluster_with_rules):
 
 
 def test_anti_affinity_rules_restrict_moves(cluster_with_rules):
-    plan = plan_snapshot(cluster_with_rules, drain_pms=["e0"], avoid=["e3"], seconds=0.2).document
+    plan = plan_snapshot(cluster_with_rules, PlanRequest(drain_pms=["e0"], avoid=["e3"]), seconds=0.2).document
     assert [(move.vm, move.to_pm) for move in plan.moves] == [("vm0", "e2")]

@@ -13,7 +13,7 @@ from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.exact.solver import solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
 from allocenv.problems.vm.solvers.registry import SOLVERS
-from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 from tests.reference import vm_reference as reference
 from tests.support.vm_crowded_clusters import crowded_cluster
 from tests.support.vm_examples import CORE, GIB, compiled_objective_of
@@ -84,7 +84,7 @@ def uneven_cluster():
 
 
 def test_a_plan_moves_vms_only_from_the_fullest_machine_to_the_emptiest(uneven_cluster):
-    moves = plan_snapshot(uneven_cluster, "balance", seconds=0.3).document.moves
+    moves = plan_snapshot(uneven_cluster, PlanRequest("balance"), seconds=0.3).document.moves
 
     assert {(move.from_pm, move.to_pm) for move in moves} == {("pm0", "pm1")}
     assert len(moves) in (2, 3)
@@ -93,8 +93,8 @@ def test_a_plan_moves_vms_only_from_the_fullest_machine_to_the_emptiest(uneven_c
 
 @pytest.mark.slow
 def test_a_second_plan_leaves_the_remaining_differences_alone(uneven_cluster):
-    balanced = uneven_cluster.after_moves(plan_snapshot(uneven_cluster, "balance", seconds=0.3).moves)
-    assert not plan_snapshot(balanced, "balance", seconds=0.3).document.moves
+    balanced = uneven_cluster.after_moves(plan_snapshot(uneven_cluster, PlanRequest("balance"), seconds=0.3).moves)
+    assert not plan_snapshot(balanced, PlanRequest("balance"), seconds=0.3).document.moves
 
 
 def test_the_exact_solver_refuses_balance():

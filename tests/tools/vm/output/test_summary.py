@@ -13,7 +13,7 @@ from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.solvers.packing.savings import DEFAULT_MIN_RATIO, disruption_of
 from allocenv.tools.vm.output.summary import summary_line
-from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 from benchmarks.clusters.kubernetes_objects import cluster as kubernetes_list
 from benchmarks.clusters.kubernetes_objects import node, pod
 
@@ -68,7 +68,7 @@ def test_no_plan_improves_the_savings_by_more_than_the_summary_allows() -> None:
 
         for seconds in (0.001, 0.5):  # the first limit cuts the search short
             with counted():
-                planned = plan_snapshot(cluster, "empty", MAX_MOVES, seconds)
+                planned = plan_snapshot(cluster, PlanRequest("empty", max_moves=MAX_MOVES), seconds=seconds)
             summary = summary_line(planned)
             shortfall = optimum - trade_off(cluster, cluster.after_moves(planned.savings.moves.tolist()).bin_of)
 

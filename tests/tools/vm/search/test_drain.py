@@ -13,14 +13,20 @@ from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS, SOLVERS
 from allocenv.tools.vm.check.replay import check_plan
 from allocenv.tools.vm.output.summary import summary_line
 from allocenv.tools.vm.plan.document import Plan
-from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 from allocenv.tools.vm.search.scenarios import close_machines
+from allocenv.tools.vm.search.search import PortfolioSearch
 from tests.support.vm_examples import random_cluster
 
 
 def plan_drain(cluster: Cluster, *machines: str, max_moves: int = 50) -> Plan:
     exact = {"exact": SOLVERS["exact"]}
-    return plan_snapshot(cluster, drain_pms=machines, max_moves=max_moves, seconds=20.0, solvers=exact).document
+    return plan_snapshot(
+        cluster,
+        PlanRequest(max_moves=max_moves, drain_pms=machines),
+        seconds=20.0,
+        search=PortfolioSearch(solvers=exact),
+    ).document
 
 
 def pm(name: str, cores: int, **fields) -> PM:
@@ -118,7 +124,7 @@ def test_a_closed_machine_may_be_emptied_but_takes_nothing() -> None:
     """The default plan would also gain by filling `a`, which is closed."""
     pms = [pm("a", 16, active=False), pm("b", 8), pm("c", 8)]
     vms = [vm("v", "a", 1), vm("w", "b", 2), vm("x", "c", 2)]
-    plan = plan_snapshot(build_cluster("x", pms, vms), "empty", seconds=1.0).document
+    plan = plan_snapshot(build_cluster("x", pms, vms), PlanRequest("empty"), seconds=1.0).document
 
     assert len(plan.emptied) == 2
     assert "a" in plan.emptied
@@ -187,7 +193,7 @@ def test_moving_only_the_drained_vms_is_reported_as_minimal():
     """The search proves nothing, and need not."""
     cluster = build_cluster("x", [pm("a", 8), pm("b", 8)], [vm("v", "a", 2), vm("w", "a", 2)])
     search = {"room": PENDING_SOLVERS["room"]}
-    planned = plan_snapshot(cluster, drain_pms=["a"], seconds=0.2, solvers=search)
+    planned = plan_snapshot(cluster, PlanRequest(drain_pms=["a"]), seconds=0.2, search=PortfolioSearch(solvers=search))
 
     assert len(planned.document.moves) == 2
 

@@ -22,7 +22,7 @@ from allocenv.problems.vm.solvers.packing.room import make_room
 from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS
 from allocenv.tools.vm.check.replay import check_plan
 from allocenv.tools.vm.output.export import export_commands
-from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 from allocenv.tools.vm.search.scenarios import request_room
 from allocenv.tools.vm.search.shortening import shorten_plan
 from benchmarks.clusters.kubernetes_objects import cluster as kubernetes_list
@@ -149,7 +149,7 @@ def test_plans_for_small_clusters_are_proven_optimal_by_priority_and_then_by_mov
     instance = scheduled(Cell(3, 3, 2, 1.0), index)
     best_counts, fewest_moves = brute_force_optimum(instance)
 
-    plan = plan_snapshot(read_document(snapshot(instance)), "pending", seconds=5.0)
+    plan = plan_snapshot(read_document(snapshot(instance)), PlanRequest("pending"), seconds=5.0)
 
     # The pods of replica set 3 are called default/set3-0, default/set3-1 and so on.
     placed = [
@@ -190,7 +190,7 @@ def test_shortening_moves_one_large_pod_instead_of_two_small_ones() -> None:
 
 
 def test_a_plan_is_proven_by_a_packing_bound_if_there_are_too_many_states_to_search() -> None:
-    plan = plan_snapshot(benchmark_cluster(Cell(4, 8, 1, 1.0), index=2), "pending", seconds=1.0)
+    plan = plan_snapshot(benchmark_cluster(Cell(4, 8, 1, 1.0), index=2), PlanRequest("pending"), seconds=1.0)
 
     assert plan.result.proven
     assert [entry.pm is not None for entry in plan.document.pending] == [True, True, False]
@@ -244,7 +244,7 @@ def test_room_for_one_more_vm_takes_the_fewest_moves(seed: int) -> None:
     search_depth = 2
     fewest_moves = fewest_moves_for_room(cluster, size, search_depth)
 
-    plan = plan_snapshot(cluster, room=[size], seconds=5.0).document
+    plan = plan_snapshot(cluster, PlanRequest(room=[size]), seconds=5.0).document
 
     has_room = plan.pending[0].pm is not None
     if fewest_moves is None:
@@ -293,14 +293,14 @@ def half_full_nodes() -> Cluster:
 
 
 def test_a_plan_for_room_lists_only_the_requested_pod(half_full_nodes: Cluster) -> None:
-    plan = plan_snapshot(half_full_nodes, room=["cpu:4"], seconds=5.0).document
+    plan = plan_snapshot(half_full_nodes, PlanRequest(room=["cpu:4"]), seconds=5.0).document
 
     assert [(move.vm, move.to_pm) for move in plan.moves] == [("default/x-1", "b")]
     assert [(entry.vm, entry.pm) for entry in plan.pending] == [("a pod of 4 cores", "a")]
 
 
 def test_the_script_keeps_the_room_free_and_starts_no_pod(half_full_nodes: Cluster) -> None:
-    plan = plan_snapshot(half_full_nodes, room=["cpu:4"], seconds=5.0).document
+    plan = plan_snapshot(half_full_nodes, PlanRequest(room=["cpu:4"]), seconds=5.0).document
 
     script = export_commands(plan, "kubectl")
 
@@ -309,7 +309,7 @@ def test_the_script_keeps_the_room_free_and_starts_no_pod(half_full_nodes: Clust
 
 
 def test_checking_a_plan_keeps_its_request_for_room(half_full_nodes: Cluster) -> None:
-    plan = plan_snapshot(half_full_nodes, room=["cpu:4"], seconds=5.0).document
+    plan = plan_snapshot(half_full_nodes, PlanRequest(room=["cpu:4"]), seconds=5.0).document
 
     verdicts, remaining_plan = check_plan(plan, request_room(half_full_nodes, plan.room))
 
@@ -329,15 +329,15 @@ def three_hosts() -> Cluster:
 
 
 def test_an_avoided_machine_receives_no_vm_and_names_match_with_or_without_a_domain(three_hosts: Cluster) -> None:
-    plan = plan_snapshot(three_hosts, drain_pms=["a.x.net"], avoid=["b"], seconds=5.0).document
+    plan = plan_snapshot(three_hosts, PlanRequest(drain_pms=["a.x.net"], avoid=["b"]), seconds=5.0).document
     assert [(move.from_pm, move.to_pm) for move in plan.moves] == [("a", "c")]
 
 
 def test_a_machine_name_with_another_domain_is_refused(three_hosts: Cluster) -> None:
     with pytest.raises(ValueError, match="--drain: expected a machine"):
-        plan_snapshot(three_hosts, drain_pms=["b.y.net"])
+        plan_snapshot(three_hosts, PlanRequest(drain_pms=["b.y.net"]))
 
 
 def test_an_unknown_machine_to_avoid_is_refused(three_hosts: Cluster) -> None:
     with pytest.raises(ValueError, match="--avoid: expected a machine"):
-        plan_snapshot(three_hosts, "empty", avoid=["d"])
+        plan_snapshot(three_hosts, PlanRequest("empty", avoid=["d"]))

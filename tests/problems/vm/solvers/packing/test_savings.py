@@ -15,7 +15,7 @@ from allocenv.problems.vm.readers.kubernetes.prices import read_prices
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.table import read_table
 from allocenv.problems.vm.solvers.packing.savings import disruption_of, maximise_savings
-from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 from allocenv.utils.errors import InputError
 from benchmarks.clusters.karpenter import balanced, priced_cluster
 from benchmarks.clusters.kubernetes_objects import cluster as kubernetes_list
@@ -80,8 +80,8 @@ def test_a_machine_is_only_emptied_if_its_price_is_worth_the_disruption() -> Non
     prices = {("expensive", ""): 1.0, ("cheap", ""): 0.1}
     cluster = read_kubernetes(Path("x"), json.dumps(kubernetes_list(*nodes, *pods)), prices=prices)
 
-    plan = plan_snapshot(cluster, "empty", seconds=0.5).document
-    plan_at_any_disruption = plan_snapshot(cluster, "empty", seconds=0.5, min_savings_ratio=0.0).document
+    plan = plan_snapshot(cluster, PlanRequest("empty"), seconds=0.5).document
+    plan_at_any_disruption = plan_snapshot(cluster, PlanRequest("empty", min_savings_ratio=0.0), seconds=0.5).document
 
     assert plan.emptied == ("a",)
     assert plan.price == pytest.approx((2.1, 1.1))  # before and after
