@@ -108,107 +108,180 @@ def choose_setting(
         UserError: an unknown problem, parameter or instance set, or a parameter that would have no effect.
     """
     agents = [agent for group in agent_groups.values() for agent in group]
+    request = _resolve_request(problem, params, instances)
+    chosen = _choose_problem(request, params_for_files)
+    _validate_added_params(chosen.problem, chosen.params, agents)
+
+    sample = _draw_sample(chosen.problem, request, limit)
+    resized_problem = _fit_problem(chosen.problem, request, sample, agents)
+
+    spec = spec_of(chosen.problem)
+    is_users_data = request.set_name in SAMPLED_SETS and _reads_users_files(chosen.problem)
+    originals = find_near_copies(sample.members, spec.own_data) if is_users_data else {}
+    notes = [
+        *_parameter_notes(chosen.name, chosen.params),
+        *validated_notes(spec.report.notes(chosen.problem, sample.instances), "Report.notes"),
+        *(_folder_notes(chosen.problem) if is_users_data else ()),
+        *near_copy_cautions(originals, len(sample.members), spec.own_data),
+        *sample.notes,
+        *_training_notes(chosen.problem, agent_groups),
+    ]
+
+    origin = origin_of(chosen.problem, request.set_name)
+    has_version = request.set_name != GIVEN_SET and request.stored_set is None
+    return Setting(
+        problem_name=chosen.name,
+        problem=resized_problem,
+        params=chosen.params,
+        set_name=full_name(request.set_name, spec.instance_set_version) if has_version else request.set_name,
+        instances=sample.members,
+        notes=notes,
+        has_more=sample.has_more,
+        origin=origin,
+        n_for_verdict=_size_for_verdict(resized_problem, sample.instances[0]) if sample.may_grow else 0,
+        with_rivals=not _is_usual_setting(chosen, request, origin),
+        originals=originals,
+    )
+
+
+class _Request(NamedTuple):
+    """The user's arguments, once it is clear what `instances` stands for."""
+
+    problem: str | Problem  # a name has no form, since that is among the parameters
+    problem_class: type[Problem]
+    given_params: Mapping[str, Any]
+    params: Mapping[str, Any]  # those, with any `source` that `instances` stands for, and without those of a stored set
+    instances: Instances
+    set_name: str  # without a version
+    set_params: dict[str, Any]  # the parameters that go with the set
+    stored_set: Path | None = None
+
+
+class _ChosenProblem(NamedTuple):
+    """The problem with all its parameters, before it is resized."""
+
+    name: str  # includes the form
+    problem: Problem
+    params: dict[str, Any]  # as the results show them
+
+
+class _Sample(NamedTuple):
+    """The instances that are played."""
+
+    members: list[tuple[str, Instance]]  # (label, instance) pairs
+    has_more: bool
+    may_grow: bool  # whether it is a generated test set whose size is left to us
+    notes: list[Note]
+
+    @property
+    def instances(self) -> list[Instance]:
+        return [instance for _, instance in self.members]
+
+
+def _resolve_request(problem: str | Problem, params: Mapping[str, Any], instances: Instances) -> _Request:
+    """Find out whether `instances` is a stored set, a source for the problem, a named set, or the instances."""
     if isinstance(problem, str):
         problem, params = resolve_form(problem, params)
     problem_class = PROBLEMS.find(problem) if isinstance(problem, str) else type(problem)
+    spec = spec_of(problem_class)
+
     if isinstance(instances, os.PathLike):  # always a path, even if it has the name of a set
-        names = {GIVEN_SET, *SAMPLED_SETS, *spec_of(problem_class).instance_sets, *problem_class.built_in_sources}
+        names = {GIVEN_SET, *SAMPLED_SETS, *spec.instance_sets, *problem_class.built_in_sources}
         instances = prefer_paths(os.fspath(instances), names)
-    set_name = os.fspath(instances) if isinstance(instances, str | os.PathLike) else GIVEN_SET
+    name = os.fspath(instances) if isinstance(instances, str | os.PathLike) else GIVEN_SET
 
-    given_params = params
-    stored_set = _stored_set(set_name, problem_class)
-    if stored_set is not None:
+    if stored_set := _stored_set(name, problem_class):
         set_params = _stored_params(stored_set, problem_class)
-        params = {key: value for key, value in params.items() if (key, value) not in set_params.items()}
+        own_params = {key: value for key, value in params.items() if (key, value) not in set_params.items()}
+        return _Request(problem, problem_class, params, own_params, instances, name, set_params, stored_set)
+
+    if _is_source(instances, problem_class):
+        with_source = _with_source(params, instances)
+        return _Request(problem, problem_class, params, with_source, TEST, TEST, spec.params_for(TEST))
+
+    set_name = bare_name(GIVEN_SET if is_import_path(name) else name, spec.instance_set_version)
+    return _Request(problem, problem_class, params, params, instances, set_name, spec.params_for(set_name))
+
+
+def _choose_problem(request: _Request, params_for_files: ParamsForFiles) -> _ChosenProblem:
+    """Build the named problem, or give the user's object its source."""
+    if isinstance(request.problem, str):
+        name = request.problem
+        problem, params = _build_named(name, request.set_params | dict(request.params), params_for_files)
     else:
-        if _is_source(instances, problem_class):
-            params = _with_source(params, instances)
-            instances = set_name = TEST
-        elif is_import_path(set_name):
-            set_name = GIVEN_SET
-        set_name = bare_name(set_name, spec_of(problem_class).instance_set_version)
-        set_params = spec_of(problem_class).params_for(set_name)
+        name = built_in(request.problem_class) or request.problem_class.__name__
+        problem = as_problem(request.problem, request.given_params)
+        if request.params:  # the source that `instances` stands for
+            problem = replace(problem, **request.params)  # type: ignore[type-var]
+        params = _non_default_params(problem) | dict(request.params)
 
-    if isinstance(problem, str):
-        problem_name = problem
-        all_params = set_params | dict(params)
-        problem = build_problem(problem_name, all_params, source=problem_name)
-        if _reads_users_files(problem):
-            suitable_params = params_for_files(problem, {*all_params, *changed_defaults(problem_class)})
-            if changes := {name: value for name, value in suitable_params.items() if value != getattr(problem, name)}:
-                all_params |= changes
-                problem = build_problem(problem_name, all_params, source=problem_name)
+    validate_generator_params(request.problem_class, getattr(problem, "source", None), request.params)
+    if params.get("source") is not None:
+        params["source"] = describe_source(params["source"])
+    return _ChosenProblem(form_name(name, params), problem, params)
+
+
+def _build_named(name: str, params: dict[str, Any], params_for_files: ParamsForFiles) -> tuple[Problem, dict[str, Any]]:
+    """Return a problem and its parameters, including those that suit the user's files."""
+    problem = build_problem(name, params, source=name)
+    if not _reads_users_files(problem):
+        return problem, params
+
+    suitable_params = params_for_files(problem, {*params, *changed_defaults(type(problem))})
+    changes = {key: value for key, value in suitable_params.items() if value != getattr(problem, key)}
+    if not changes:
+        return problem, params
+    return build_problem(name, params | changes, source=name), params | changes
+
+
+def _draw_sample(problem: Problem, request: _Request, limit: int | None) -> _Sample:
+    """Take the first instances of the set: up to the limit, or else as many as fit into memory."""
+    if request.stored_set is None:
+        all_members = _members(problem, request.instances, request.set_name)
     else:
-        problem_name = built_in(problem_class) or problem_class.__name__
-        problem = as_problem(problem, given_params)
-        if params:  # the source that `instances` stands for
-            problem = replace(problem, **params)  # type: ignore[type-var]
-        all_params = _non_default_params(problem) | dict(params)
+        all_members = read_members(request.stored_set, problem.instance_class)
 
-    validate_generator_params(problem_class, getattr(problem, "source", None), params)
-    _validate_added_params(problem, all_params, agents)
-    if all_params.get("source") is not None:
-        all_params["source"] = describe_source(all_params["source"])
+    n_that_fit = _n_that_fit(problem, all_members) if limit is None else None
+    members, has_more = take(all_members, limit or n_that_fit)
+    _validate_labels([label for label, _ in members])
 
-    if stored_set is None:
-        members = _members(problem, instances, set_name)
-    else:
-        members = read_members(stored_set, problem.instance_class)
-    n_that_fit = _n_that_fit(problem, members) if limit is None else None
-    labelled_instances, has_more = take(members, limit or n_that_fit)
-    _validate_labels([label for label, _ in labelled_instances])
+    texts = []
+    if limit is not None and len(members) < limit:
+        texts.append(f"The limit is {limit} instances, but this set has only {len(members)}.")
+    if n_that_fit is not None:
+        texts.append(f"These instances are large, so only {n_that_fit} are drawn to save memory. --limit draws more.")
 
+    is_generated_test = request.set_name == TEST and isinstance(all_members, GeneratedSet)
+    may_grow = is_generated_test and has_more and limit is None and n_that_fit is None
+    return _Sample(members, has_more, may_grow, [Note(text, Weight.SETTING) for text in texts])
+
+
+def _fit_problem(problem: Problem, request: _Request, sample: _Sample, agents: Sequence[Agent]) -> Problem:
+    """Return the problem with room for the instances. Raises UserError if a parameter has no effect on them."""
     has_fixed_sizes = any(agent.has_fixed_sizes(problem_for(agent, problem)) for agent in agents)
-    instance_list = [instance for _, instance in labelled_instances]
-    resized_problem = _resize(problem, instance_list, set_name, has_fixed_sizes)
+
+    # User-supplied instances may have different resources, so the original sizes are kept only if an agent needs them.
+    if request.set_name == GIVEN_SET and not has_fixed_sizes:
+        resized_problem = problem.for_instances(sample.instances)
+    else:
+        resized_problem = with_room_for(problem, sample.instances)
 
     # Parameters that size the spaces for a fixed-size agent do have an effect.
-    params_determine_spaces = has_fixed_sizes and resized_problem is problem
-    if not params_determine_spaces:
-        validate_params_used(problem, params, set_name)
+    if not (has_fixed_sizes and resized_problem is problem):
+        validate_params_used(problem, request.params, request.set_name)
+    return resized_problem
 
-    problem_name = form_name(problem_name, all_params)
-    notes = _parameter_notes(problem_name, all_params)
-    notes += validated_notes(spec_of(problem).report.notes(problem, instance_list), "Report.notes")
-    is_users_data = set_name in SAMPLED_SETS and _reads_users_files(problem)
-    if is_users_data:
-        notes += skipped_file_notes(
-            source_names(getattr(problem, "source", None)), getattr(problem, "file_pattern", "*")
-        )
-    own_data = spec_of(problem).own_data
-    originals = find_near_copies(labelled_instances, own_data) if is_users_data else {}
-    notes += near_copy_cautions(originals, len(instance_list), own_data)
-    if limit is not None and len(instance_list) < limit:
-        notes.append(
-            Note(f"The limit is {limit} instances, but this set has only {len(instance_list)}.", Weight.SETTING)
-        )
-    if n_that_fit is not None:
-        text = f"These instances are large, so only {n_that_fit} are drawn to save memory. --limit draws more."
-        notes.append(Note(text, Weight.SETTING))
 
-    origin = origin_of(problem, set_name)
-    has_usual_params = has_default_params(problem) or (bool(set_params) and all_params == set_params)
-    is_own_generator = set_name in spec_of(problem).instance_sets and origin in (SYNTHETIC, GENERATED)
-    with_rivals = not (is_own_generator and has_usual_params)
-    may_extend = (
-        limit is None and n_that_fit is None and set_name == TEST and isinstance(members, GeneratedSet) and has_more
-    )
-    if set_name != GIVEN_SET and stored_set is None:
-        set_name = full_name(set_name, spec_of(problem).instance_set_version)
-    return Setting(
-        problem_name=problem_name,
-        problem=resized_problem,
-        params=all_params,
-        set_name=set_name,
-        instances=labelled_instances,
-        notes=[*notes, *_training_notes(problem, agent_groups)],
-        has_more=has_more,
-        origin=origin,
-        n_for_verdict=_size_for_verdict(resized_problem, instance_list[0]) if may_extend else 0,
-        with_rivals=with_rivals,
-        originals=originals,
-    )
+def _is_usual_setting(chosen: _ChosenProblem, request: _Request, origin: str) -> bool:
+    """Return whether these are the instances and the parameters for which the problem's best heuristic was tuned."""
+    is_own_generator = request.set_name in spec_of(chosen.problem).instance_sets and origin in (SYNTHETIC, GENERATED)
+    has_set_params = bool(request.set_params) and chosen.params == request.set_params
+    return is_own_generator and (has_default_params(chosen.problem) or has_set_params)
+
+
+def _folder_notes(problem: Problem) -> list[Note]:
+    """Return notes on the files in the folders of a problem's source that are not read."""
+    return skipped_file_notes(source_names(getattr(problem, "source", None)), getattr(problem, "file_pattern", "*"))
 
 
 def problem_for(agent: Agent, problem: Problem) -> Problem:
@@ -323,14 +396,6 @@ def _validate_labels(labels: list[str]) -> None:
         raise UserError("instances: expected at least one, got none.")
     if len(set(labels)) < len(labels):
         raise UserError(f"instances: expected different names, got {max(labels, key=labels.count)} twice.")
-
-
-def _resize(problem: Problem, instances: Sequence[Instance], set_name: str, has_fixed_sizes: bool) -> Problem:
-    """Return the problem, resized to fit the instances."""
-    # User-supplied instances may have different resources, so the original sizes are kept only if an agent needs them.
-    if set_name == GIVEN_SET and not has_fixed_sizes:
-        return problem.for_instances(instances)
-    return with_room_for(problem, instances)
 
 
 def _non_default_params(problem: Any) -> dict[str, Any]:
