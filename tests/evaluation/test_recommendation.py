@@ -30,7 +30,7 @@ KINDS = USABLE | {"oracle_best": "oracle", "annealing": "search", "mine_beam": "
 BASELINES = ("greedy", "rule", "other_rule")
 AGENTS = ("pretrained", "mine")
 
-FINE_TUNED = CheckpointInfo(True, 9, 9, 9, has_init=True, is_from_pretrained=True)
+FINE_TUNED = CheckpointInfo(True, 9, 9, 9, has_init=True, start_row="pretrained")
 
 
 def results_of(**costs_by_method):

@@ -18,7 +18,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.shards.agent import ShardedAgent
 from allocenv.agents.shards.ranks import call_workers, local_ranks
-from allocenv.agents.training.loop import QUIET, train
+from allocenv.agents.training.loop import QUIET, Hooks, train
 from tests.support.paths import ROOT
 from tests.support.sharded import last_saved_step, sharded_config
 from tests.support.training import assert_same_weights
@@ -72,9 +72,9 @@ def test_after_a_fault_no_worker_is_left_and_one_process_resumes(
     earlier_workers = workers_of(psutil.Process())
     run = tmp_path / "run"
 
-    options = {"build_agent_fn": TWO_RANKS, "iteration_callback": shorten_timeout if fault == "hang" else None}
+    hooks = Hooks(iteration_callback=shorten_timeout if fault == "hang" else None)
     with pytest.raises(error, match=message):
-        train(sharded_config(), run, display=QUIET, **options)
+        train(sharded_config(), run, hooks=hooks, display=QUIET, build_agent_fn=TWO_RANKS)
 
     assert set(workers_of(psutil.Process())) <= set(earlier_workers)
     assert last_saved_step(run) > 0

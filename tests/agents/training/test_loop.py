@@ -53,7 +53,9 @@ def sessions_of(run):
 def test_a_run_stores_its_config_versions_evaluations_and_checkpoints(tiny, evaluate_fn, tmp_path):
     config = tiny(total_steps=64)
 
-    result = train(config, tmp_path, scoring=Scoring(evaluate_fn=evaluate_fn, baselines=BASELINES), display=QUIET)
+    result = train(
+        config, tmp_path, scoring=Scoring(evaluate_fn=evaluate_fn, baselines=BaselineResults(BASELINES)), display=QUIET
+    )
 
     assert result.finished
     assert result.step == 64

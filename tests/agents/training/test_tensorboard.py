@@ -59,7 +59,7 @@ def test_a_run_logs_returns_losses_and_speed_and_shares_a_chart_with_its_baselin
     train(
         config,
         tmp_path,
-        scoring=Scoring(evaluate_fn=constant_objective, baselines={"greedy": {"objective": 0.5}}),
+        scoring=Scoring(evaluate_fn=constant_objective, baselines=BaselineResults({"greedy": {"objective": 0.5}})),
         display=QUIET,
     )
 

@@ -9,7 +9,7 @@ import torch
 
 from allocenv.agents.files.checkpoint import read_checkpoint
 from allocenv.agents.training import validator
-from allocenv.agents.training.loop import QUIET, Scoring, train
+from allocenv.agents.training.loop import QUIET, Hooks, Scoring, train
 from allocenv.agents.training.tensorboard import read_scalars
 from allocenv.agents.training.validation import Validation
 from allocenv.agents.two_stage.agent import TwoStageAgent
@@ -36,13 +36,13 @@ def every_validation_is_slow(monkeypatch):
     monkeypatch.setattr(validator, "SLOW_SHARE", -1.0)
 
 
-def train_with_validation(config, folder, processes=2, **options):
+def train_with_validation(config, folder, processes=2, iteration_callback=None):
     return train(
         config,
         folder,
         scoring=Scoring(evaluate_fn=Validation.of(config), processes=processes),
         display=QUIET,
-        **options,
+        hooks=Hooks(iteration_callback=iteration_callback),
     )
 
 

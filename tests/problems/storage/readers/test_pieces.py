@@ -7,12 +7,14 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.problems.storage.instances.sources import TraceOptions, reading_notes, separate_systems_caution
+from allocenv.problems.storage.instances.sources import TraceOptions, reading_notes
 from allocenv.problems.storage.own_data import split
 from allocenv.problems.storage.problem import Storage
+from allocenv.problems.storage.readers.pieces import separate_systems_note
 from allocenv.problems.storage.report import REPORT
 from allocenv.utils.hashing import fingerprint
-from tests.support.notes import words
+from allocenv.utils.notes import Weight
+from tests.support.notes import weights, words
 from tests.support.own_inputs import write
 
 DATE = 128 * 10**15  # in units of 100 ns, which overflows 64 bits in nanoseconds
@@ -89,7 +91,7 @@ def test_files_count_as_separate_systems_where_their_clocks_cannot_tell(starts):
         write(f"hours/{seed}.csv", requests(start=start, seed=seed))
 
     assert len(contents("hours")) == 2
-    assert notes("hours") == [separate_systems_caution(2)]
+    assert notes("hours") == [separate_systems_note(2, are_simultaneous=False)]
 
 
 def test_files_without_a_clock_count_as_separate_systems():
@@ -97,7 +99,7 @@ def test_files_without_a_clock_count_as_separate_systems():
     for seed in range(2):
         np.random.default_rng(seed).integers(300, size=200, dtype="<u4").tofile(f"hours/{seed}.u32le")
 
-    assert notes("hours") == [separate_systems_caution(2)]
+    assert notes("hours") == [separate_systems_note(2, are_simultaneous=False)]
 
     Path("hours/copy.u32le.gz").write_bytes(gzip.compress(Path("hours/0.u32le").read_bytes()))
     with pytest.raises(allocenv.UserError, match="would count twice"):
@@ -109,7 +111,7 @@ def test_simultaneous_recordings_need_no_caution():
         write(f"disks/{seed}.csv", requests(start=DATE + seed, seed=seed))
 
     assert len(contents("disks")) == 2
-    assert not notes("disks")
+    assert weights(notes("disks")) == [Weight.SETTING]
 
 
 def test_files_that_overlap_only_beyond_the_limit_are_not_joined():
