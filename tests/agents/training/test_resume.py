@@ -20,7 +20,7 @@ warnings.simplefilter("error")
 warnings.filterwarnings("ignore", category=DeprecationWarning, module="matplotlib")  # an old one, with a new pyparsing
 from allocenv.agents.config import RunConfig
 from allocenv.agents.files import checkpoint
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, train
 from allocenv.wrappers.sb3 import AllocVecEnv
 
 def kill_at(owner, name, count):
@@ -38,7 +38,7 @@ if moment == "in a rollout":
     kill_at(AllocVecEnv, "step_wait", 8 * 4 + 3)  # the third step of the fifth iteration
 else:
     kill_at(checkpoint, "rename", 3)  # the third checkpoint is on the disk, but not yet under its name
-train(RunConfig.load(config), folder, progress=False)
+train(RunConfig.load(config), folder, display=QUIET)
 """
 
 

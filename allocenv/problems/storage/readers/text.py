@@ -129,8 +129,8 @@ def read_columns(columns: TraceColumns, path: str, limit: int | None, errors: Er
         days = _day_numbers(requests.time)
         requests = requests._replace(time=requests.time + days * DAY_NS)
         if days.any():
-            text = f"The times have no date and pass midnight, so they are read as {days.max() + 1} consecutive days."
-        notes.append(Note(text, Weight.SETTING))
+            remark = f"The times have no date and pass midnight, so they are read as {days.max() + 1} consecutive days."
+        notes.append(Note(remark, Weight.SETTING))
     return FileContent(requests, columns.units, total_non_requests, tuple(notes))
 
 
