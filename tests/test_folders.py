@@ -3,16 +3,21 @@
 import gzip
 import json
 import shutil
+from importlib import import_module
 from pathlib import Path
 
+import numpy as np
 import pytest
 
 import allocenv
 from allocenv.core.instances.instance_sets import TEST
+from allocenv.evaluation.files.saving import EVALUATION_FILES
 from allocenv.evaluation.inputs.setting import choose_setting
+from allocenv.utils.files.folders import COMPANION_NAME, OUTPUT_NAME
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.notes import Weight, with_weight
 from tests.support import own_inputs
+from tests.support.notes import words
 from tests.support.own_inputs import BRIEF, write
 
 PROBLEMS = ("vm", "storage", "task", "missions", "budget", "voting")
@@ -180,3 +185,68 @@ def test_snapshots_of_a_cluster_that_hardly_changes_get_a_caution():
 
     (caution,) = cautions("vm")
     assert "2 of these 3 instances" in caution.text
+
+
+@pytest.mark.slow
+def test_near_copies_count_as_one_and_decide_nothing():
+    for number in range(4):
+        own_inputs.write_day(f"data/{number}.json", seed=1, first_work=5 + number)
+    own_inputs.write_day("data/other.json", seed=2)
+
+    results = allocenv.evaluate("missions", {"mine": "missions_two_stage"}, instances="data", progress=False)
+
+    assert (len(results.labels), results.n_independent) == (5, 2)
+
+
+def test_days_with_equal_tasks_and_other_travel_times_are_no_near_copies():
+    for seed in range(3):
+        times = np.random.default_rng(seed).uniform(1, 9, size=(7, 7)) * (1 - np.eye(7))
+        tasks = [{"id": f"t{index}", "work": 5, "place": index + 1} for index in range(6)]
+        day = {"entities": [{"id": "a", "place": 0}], "tasks": tasks, "travel_times": times.tolist()}
+        write(f"data/{seed}.json", [json.dumps(day)])
+
+    assert not cautions("missions")
+
+
+@pytest.mark.parametrize("name", ["license.json", "notice.json", "readme.json", "sha1.json"])
+def test_data_with_the_name_of_a_document_is_read(name):
+    first = write_folder("missions")
+    expected = contents("missions")
+
+    first.rename(first.with_name(name))
+
+    assert sorted(contents("missions")) == sorted(expected)
+
+
+def test_the_files_that_are_not_read_are_named():
+    write_folder("missions")
+    for name in ("README.md", "notice.txt", ".hidden"):
+        write(f"data/{name}", ["Recorded on Friday."])
+
+    notes = choose_setting("missions", {}, "data", None, {}).notes
+
+    assert "notice.txt" in words(with_weight(notes, Weight.SETTING))
+    assert "README.md" in words(with_weight(notes, Weight.DETAIL))
+    assert ".hidden" not in words(notes)
+
+
+@pytest.mark.parametrize("output", ["scores/results.json", "plan.json", "runs/missions/two_stage/mine/run.json"])
+def test_our_output_in_a_subfolder_hides_no_data(output):
+    write_folder("missions")
+    write(f"data/march/{output}", ['{"format": "allocenv", "sessions": []}'])
+    assert contents("missions")
+
+    write_folder("missions", "data/march", seeds=[2])
+
+    with pytest.raises(allocenv.UserError, match="the subfolder march"):
+        contents("missions")
+
+
+@pytest.mark.parametrize(
+    "module", ["vm.output.files", "missions.pipeline", "storage.plan.pipeline", "budget.plan.pipeline"]
+)
+def test_no_file_of_a_plan_or_an_evaluation_is_taken_for_data(module):
+    for files in (EVALUATION_FILES, import_module(f"allocenv.tools.{module}").PLAN_FILES):
+        assert all(
+            OUTPUT_NAME.fullmatch(name) or COMPANION_NAME.fullmatch(name) for name in (files.main, *files.others)
+        )

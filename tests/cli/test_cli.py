@@ -3,6 +3,7 @@
 import re
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 import typer
@@ -163,3 +164,26 @@ def test_the_help_shows_placeholders_and_no_types(succeeds, command):
 
 def test_a_mistyped_agent_of_a_users_problem_gets_a_suggestion(fails):
     assert "did you mean `cma_es`" in fails("train", "allocenv.examples.tardiness:Tardiness/two_stage,cmaes")
+
+
+@pytest.mark.parametrize(
+    ("words", "name"),
+    [
+        ("train VMRescheduling-v5", "called vm"),
+        ("train allocenv/StorageMigration-v5", "called storage/migration"),
+        ("evaluate allocenv/RolloutBudget-v3", "`budget`"),
+        ("evaluate RolloutBudget-v1", "`budget`"),
+        ("watch TaskAllocation-v2", "`task`"),
+        ("evaluate vm --agent vm", "vm_two_stage"),
+    ],
+)
+def test_a_gymnasium_id_or_a_problem_in_the_wrong_place_names_what_was_meant(words, name, fails):
+    assert name in fails(*words.split())
+
+
+def test_a_saved_evaluation_is_kept_without_its_table(succeeds, fails):
+    words = "evaluate budget --against naive --limit 1 --set prompts=16 --set offered=8 --out scores"
+    succeeds(*words.split())
+    Path("scores/table.md").unlink()
+
+    assert "earlier evaluation" in fails(*words.split())

@@ -15,8 +15,11 @@ from allocenv.core.instances import origin
 from allocenv.core.reporting.rows import Row
 from allocenv.evaluation.analysis.advice import describe_recommendation
 from allocenv.evaluation.analysis.recommendation import recommend
+from allocenv.evaluation.analysis.summary import choose_reference
 from allocenv.evaluation.report.html import SavedEvaluation, render_report
 from allocenv.evaluation.results import Results
+from allocenv.utils.errors import UserError
+from allocenv.utils.notes import Note, Weight
 
 #: The usable methods, from the simplest to the most laborious
 USABLE = {
@@ -214,3 +217,39 @@ def test_the_terminal_and_the_report_give_the_same_advice():
 
     assert sentence in str(results)
     assert sentence in render_report([SavedEvaluation(results, Path())])
+
+
+@pytest.mark.parametrize(
+    ("losses", "chosen"),
+    [
+        ([0, 0], None),
+        ([0, 0, 0, 0, 0], None),
+        ([0, 0, 0.01], None),
+        ([0, 0, 0, 0, 0, 0], "rule"),
+        ([0, 0.01, 0.02, 0.03], "rule"),
+        ([0, 50, 50, 50, 50], "rule"),
+    ],
+)
+def test_a_few_exact_ties_rule_out_nothing(losses, chosen):
+    costs = 100.0 + np.arange(len(losses))
+
+    method = recommend(results_of(greedy=2 * costs, rule=costs, mine=costs + losses)).method
+
+    assert (method and method.method) == chosen
+
+
+@pytest.mark.parametrize("weight", Weight)
+def test_only_an_objection_stops_the_advice(weight):
+    results = results_of(greedy=around(9), rule=around(5), mine=around(1, spread=0.02))
+
+    recommendation = recommend(replace(results, notes=(Note("the data is odd.", weight),)))
+
+    assert (recommendation.method is None) == (weight is Weight.OBJECTION)
+
+
+def test_a_role_stands_for_its_method_as_the_reference():
+    results = results_of(greedy=around(9), rule=around(5), mine=around(1))
+
+    assert [choose_reference(results, word) for word in ("naive", "heuristic", "mine")] == ["greedy", "rule", "mine"]
+    with pytest.raises(UserError, match="got 'pretrained'"):
+        choose_reference(results, "pretrained")

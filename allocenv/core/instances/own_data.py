@@ -2,7 +2,7 @@
 
 import math
 import re
-from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -90,8 +90,8 @@ class OwnData(NamedTuple):
         tune: (the problem in training) -> better settings for a heuristic on top of which the agent acts.
         tuned_params: the parameters that `tune` sets. They are among the problem's `interface_params`, so an agent
             keeps its own values, and passes them on to a run that starts from it.
-        stated_params: (a problem with files as its `source`) -> the parameters for which any of the files has a value
-            of its own. A run inherits none of these from its `init`. None if files never have any.
+        stated_params: (a problem with files as its `source`) -> the values that any of the files has for parameters.
+            A run inherits none of these from its `init`. None if files never have any.
     """
 
     split: Callable[[Any], DataSplit] = split_folder
@@ -104,7 +104,7 @@ class OwnData(NamedTuple):
     sketch_size: int | None = 64
     tune: Callable[[Any], Tuning] = lambda problem: Tuning()
     tuned_params: tuple[str, ...] = ()
-    stated_params: Callable[[Any], Collection[str]] | None = None
+    stated_params: Callable[[Any], Mapping[str, Any]] | None = None
 
 
 def _natural_order(name: str) -> list[str | int]:

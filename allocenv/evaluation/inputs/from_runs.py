@@ -14,7 +14,7 @@ from allocenv.agents.files.sources import find_agent_files
 from allocenv.core.instances.instance_sets import SAMPLED_SETS, TEST, full_name
 from allocenv.core.instances.supply import describe_source, is_supplied
 from allocenv.evaluation.inputs.setting import Instances
-from allocenv.problems.registry import PROBLEMS, spec_of, split_form, with_users_paths
+from allocenv.problems.registry import PROBLEMS, problem_of_env_id, spec_of, split_form, with_users_paths
 from allocenv.problems.unused_params import is_ignored_by_source
 from allocenv.problems.variants import added_params, changed_defaults
 from allocenv.utils.display.log import warn_once
@@ -27,6 +27,8 @@ def names_runs(name: str) -> bool:
     """Return whether the first argument of `evaluate` is a path, and not the name of a problem."""
     problem, _ = split_form(name)
     if problem in PROBLEMS and ":" not in name:
+        return False
+    if problem_of_env_id(name) and not os.path.exists(name):  # the refusal of an unknown problem names the right one
         return False
     return os.path.exists(os.path.expanduser(name)) or (bool(os.path.dirname(name)) and problem not in PROBLEMS)
 

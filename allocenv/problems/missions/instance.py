@@ -29,7 +29,7 @@ class MissionInstance:
         name: its label in tables.
         published: the objectives that other authors report for it, by method.
         notes: what was assumed in reading its file.
-        stated_settings: the names of the settings that its file has, such as `speed`.
+        stated_settings: the settings that its file has, such as `speed`.
         task_names: the ids in a user's file, for pictures.
     """
 
@@ -37,7 +37,7 @@ class MissionInstance:
     name: str = field(default="mission", compare=False)
     published: Mapping[str, float] = field(default_factory=dict, compare=False)
     notes: tuple[Note, ...] = field(default=(), compare=False)
-    stated_settings: tuple[str, ...] = field(default=(), compare=False)
+    stated_settings: Mapping[str, object] = field(default_factory=dict, compare=False)
     task_names: tuple[str, ...] = field(default=(), compare=False)
 
     @property

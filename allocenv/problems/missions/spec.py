@@ -42,9 +42,10 @@ def tasks_of(mission: MissionInstance) -> list[list[float]]:
     return rows
 
 
-def stated_params(problem: Missions) -> set[str]:
-    """Return the settings for which any of the files has a value."""
-    return {name for mission in problem.missions for name in mission.stated_settings if name in FILE_SETTINGS}
+def stated_params(problem: Missions) -> dict[str, object]:
+    """Return a value for each setting that any of the files has."""
+    stated = {name: value for mission in problem.missions for name, value in mission.stated_settings.items()}
+    return {name: stated[name] for name in FILE_SETTINGS if name in stated}
 
 
 def notes(problem: Missions, missions: Sequence[MissionInstance]) -> list[Note]:

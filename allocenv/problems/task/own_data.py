@@ -33,9 +33,9 @@ def tasks_of(instance: TaskInstance) -> list[list[float]]:
     return rows
 
 
-def stated_params(problem: TaskAllocation) -> set[str]:
-    """Return the rules for which any of the files has a value."""
-    return {name for instance in problem.file_instances for name in stated_rules(instance)}
+def stated_params(problem: TaskAllocation) -> dict[str, object]:
+    """Return a value for each rule that any of the files has."""
+    return {name: value for instance in problem.file_instances for name, value in stated_rules(instance).items()}
 
 
 OWN_DATA = OwnData(split=split, checksums=checksums, parts=tasks_of, parts_name="tasks", stated_params=stated_params)

@@ -1,5 +1,7 @@
 """A run keeps the problem's parameters of its `init`, apart from those that name or read the data."""
 
+import json
+
 import pytest
 
 from allocenv.agents.config import RunConfig
@@ -55,3 +57,17 @@ def test_another_form_and_a_pretrained_agent_pass_nothing_on():
 def test_a_conflict_with_an_inherited_value_says_where_that_comes_from():
     with pytest.raises(UserError, match="first passes on shares"):
         second_round("storage", {"shares": [0.2]}, {"devices": "H,M,L"})
+
+
+@pytest.mark.parametrize("problem", ["task", "missions"])
+@pytest.mark.parametrize("with_input", [True, False], ids=["input", "source"])
+def test_a_value_that_the_files_state_beats_an_inherited_one(problem, with_input):
+    for number in range(3):
+        day = {"speed": 2, "entities": [{"id": "a"}], "tasks": [{"x": number + 1, "y": 1, "work": 5}]}
+        write(f"days/{number}.json", [json.dumps(day)])
+    first = {"source": "gone.json", "speed": 5.0, "horizon": 500.0}
+    settings, data = ({}, "days") if with_input else ({"source": "days"}, None)
+
+    params = second_round(problem, first, settings, data).config.params
+
+    assert (params.get("speed"), params.get("horizon")) == (None, 500.0)

@@ -4,13 +4,15 @@ The axis counts decisions, and the agent of these tests takes two steps for each
 """
 
 import pytest
+from stable_baselines3.common.callbacks import BaseCallback
+from stable_baselines3.common.logger import HParam
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 from tensorboard.plugins.hparams.plugin_data_pb2 import HParamsPluginData
 from tensorboard.summary.writer import event_file_writer
 
 from allocenv.agents.sb3.algorithms import PPOAgent
 from allocenv.agents.training.baselines import BaselineResults
-from allocenv.agents.training.loop import QUIET, Scoring, train
+from allocenv.agents.training.loop import QUIET, Hooks, Scoring, train
 from allocenv.agents.training.tensorboard import PICTURE_TAG, TensorBoardWriter, read_scalars
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 
@@ -204,3 +206,18 @@ def test_a_very_low_score_does_not_squeeze_the_chart(tmp_path):
     writer.close()
 
     assert [event.value for event in read_scalars(tmp_path, "eval/voting/score")] == [-1.0, -0.5, 1.25]
+
+
+def test_the_settings_of_a_callback_join_ours(tiny, tmp_path):
+    class RecordJob(BaseCallback):
+        def _on_training_start(self):
+            self.logger.record("hparams", HParam({"job": 7}, {"eval/score": 0.0}), exclude="stdout")
+
+        def _on_step(self):
+            return True
+
+    train(tiny(total_steps=16), tmp_path, hooks=Hooks(callback=RecordJob()), display=QUIET)
+
+    hparams, _ = hparams_row(read_events(tmp_path))
+
+    assert {"job", "train.learning_rate"} <= set(hparams)

@@ -131,3 +131,14 @@ def test_a_notebook_and_a_report_show_the_animation_with_its_caption():
     for page in (animation._repr_html_(), render_report([], animation=animation)):
         assert 'src="data:image/gif;base64,R0lGODlh"' in page
         assert "&lt;mine&gt; wins" in page
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("order", [1, -1])
+def test_the_best_of_several_agents_is_shown(order):
+    def stop_at_once(observation):
+        return int(np.flatnonzero(observation["action_mask"])[-1])
+
+    agents = dict([("idle", stop_at_once), ("busy", "look_ahead")][::order])
+
+    assert allocenv.watch("vm", agents, progress=False, n_pms=8, max_moves=3).caption.startswith("busy ")

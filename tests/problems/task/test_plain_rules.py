@@ -18,7 +18,7 @@ from allocenv.problems.task.instances.files import read_instance
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.teams.bounds import upper_bound
 from allocenv.utils.errors import UserError
-from allocenv.utils.notes import Weight
+from allocenv.utils.notes import Weight, with_weight
 from tests.support.notes import weights, words
 
 UNIX_TIME = 1_600_000_000
@@ -388,3 +388,43 @@ def test_on_san_francisco_greedy_and_the_agent_tie_with_nearest():
     assert all(row.metrics["undone"] == 0 for row in results.rows)
     assert minutes("nearest") == pytest.approx(2.03, abs=0.05)
     assert max(minutes("greedy"), minutes("two_stage")) <= minutes("nearest") + 0.1
+
+
+# Short days
+
+
+def test_a_late_task_has_lost_no_value_before_it_arrives():
+    """Each is worth its team, and so frees its slot. Had it decayed since time 0, all would need a slot for ever."""
+    path = write_day([{"cost": 5}], [{"arrival": 100 * index} for index in range(1, 9)], decay=0.9)
+
+    assert read_instance(path).slots == 2
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("n_tasks", [1, 2])
+def test_a_lone_call_is_served(n_tasks):
+    for seed in range(8):
+        places = np.random.default_rng(seed).integers(20, size=(3 + n_tasks, 2)).tolist()
+        entities, tasks = ([{"x": x, "y": y} for x, y in part] for part in (places[:3], places[3:]))
+        write_day(entities, [task | {"work": 5} for task in tasks], f"day{seed}", decay=0.99)
+
+    results = evaluate(against="nearest,tuned_patience,pretrained")
+
+    assert {row.metrics["undone"] for row in results.rows} == {0}
+    assert Weight.CAUTION not in weights(results.notes)
+
+
+@pytest.mark.slow
+def test_a_short_horizon_of_the_users_under_which_a_call_is_declined_gets_a_caution():
+    write_day([{}], [{"work": 5}], horizon=10)
+
+    (caution,) = with_weight(evaluate(against="nearest,tuned_patience").notes, Weight.CAUTION)
+
+    assert caution.text.startswith("tuned_patience ")
+
+
+def test_a_parameter_that_overrides_a_file_gets_a_note():
+    write_day([{}], [{}], decay=0.99)
+
+    assert "0.99" in notes(evaluate(decay=0.5))
+    assert len(evaluate(decay=0.99).notes) == len(evaluate(decay=0.5).notes) - 1

@@ -48,8 +48,8 @@ def read_missions(
     missions = []
     for paths, label in zip(all_paths, labels, strict=True):
         file = read_mission_file(paths.main, paths.tasks, carry)
-        stated_settings = tuple(file.settings)
-        override_notes = _override_notes(file.settings, settings)
+        stated_settings = {name: value for name, value in file.settings.items() if isinstance(value, str | int | float)}
+        override_notes = _override_notes(stated_settings, settings)
         file.settings.update(settings)
 
         mission = to_routing_mission(file)

@@ -131,3 +131,21 @@ def test_unknown_columns_are_listed_with_a_template_that_works():
         read_history(log)
 
     assert read_history(log, "prompt_id=task_id,reward=passed").correct.tolist() == [2]
+
+
+def test_every_command_refuses_a_log_of_single_rollouts():
+    log = write("log.csv", ["prompt_id,reward", *(f"p{prompt},{int(prompt % 50 == 0)}" for prompt in range(200))])
+
+    for command in (allocenv.plan, lambda problem, log: allocenv.evaluate(problem, instances=log)):
+        with pytest.raises(allocenv.UserError, match="single rollout"):
+            command("budget", log)
+
+
+def test_the_refusal_of_several_rewards_lists_all_and_chooses_none():
+    names = [f"a_rather_long_name_{index}_reward" for index in range(6)]
+    line = {"step": 1, "prompt": "p", "completion": "c", **dict.fromkeys(names, 1.0), "advantage": 0.0}
+
+    with pytest.raises(allocenv.UserError, match="reward=NAME") as refusal:
+        read_history(write("log.jsonl", [json.dumps(line)]))
+
+    assert ", ".join(names) in str(refusal.value)

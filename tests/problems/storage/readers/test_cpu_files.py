@@ -1,15 +1,18 @@
 """blktrace writes one file for each CPU. Together they are one trace."""
 
+import gzip
 import struct
 
 import numpy as np
 import pytest
 
+from allocenv.problems.storage.instances.sources import TraceOptions
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.readers.blktrace import EVENT_LAYOUT, MAGIC
 from allocenv.problems.storage.readers.registry import read_requests
 from allocenv.utils.hashing import fingerprint
-from tests.support.notes import words
+from allocenv.utils.notes import Weight, with_weight
+from tests.support.notes import weights, words
 
 N_REQUESTS = 300
 QUEUED_READ = 1 | 1 << 16
@@ -48,3 +51,23 @@ def test_a_folder_has_one_trace_for_each_device(tmp_path):
     traces = Storage(source=tmp_path).windows.traces
 
     assert [(trace.name, len(trace)) for trace in traces] == [("sda", N_REQUESTS), ("sdb", N_REQUESTS)]
+
+
+def test_one_cpus_file_gets_a_caution_if_the_others_lie_beside_it(tmp_path):
+    write_recording(tmp_path / "sda", [0, 1])
+    file = tmp_path / "sda.blktrace.1"
+
+    assert Weight.CAUTION in weights(Storage(source=file).source_traces.notes)
+    assert Weight.CAUTION in weights(TraceOptions().read(str(file)).notes)
+    assert Weight.CAUTION not in weights(Storage(source=tmp_path).source_traces.notes)
+
+
+def test_a_cpus_file_that_cannot_be_merged_is_named(tmp_path):
+    write_recording(tmp_path / "sda", [0, 1])
+    other = tmp_path / "sda.blktrace.1"
+    other.with_name(f"{other.name}.gz").write_bytes(gzip.compress(other.read_bytes()))
+    other.unlink()
+
+    (caution,) = with_weight(TraceOptions().read(str(tmp_path / "sda.blktrace.0")).notes, Weight.CAUTION)
+
+    assert "sda.blktrace.1.gz" in caution.text

@@ -127,3 +127,21 @@ def test_the_whole_trace_beside_its_pieces_is_refused():
 
     with pytest.raises(allocenv.UserError, match=r"whole\.csv: its data is also in .*c\.csv"):
         contents("hours")
+
+
+@pytest.mark.parametrize("n_repeated", [0, 3])
+def test_pieces_that_overlap_a_little_give_the_whole_trace(n_repeated):
+    lines = requests()
+    write("whole.csv", lines)
+    write("hours/1.csv", [*lines[:298], lines[299], lines[301]] if not n_repeated else lines[: 300 + n_repeated])
+    write("hours/2.csv", [lines[298], lines[300], *lines[302:]] if not n_repeated else lines[300:])
+
+    assert contents("hours") == contents("whole.csv")
+    assert weights(notes("hours")) == 2 * [Weight.SETTING]
+
+
+def test_files_that_overlap_too_much_for_pieces_and_too_little_for_two_disks_get_a_caution():
+    write("hours/1.csv", requests())
+    write("hours/2.csv", requests(start=DATE + 400 * INTERVAL, seed=1))
+
+    assert notes("hours") == [separate_systems_note(2, are_simultaneous=False)]

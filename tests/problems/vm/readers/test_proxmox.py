@@ -11,6 +11,7 @@ from allocenv.tools.vm.output.export import export_commands
 from allocenv.tools.vm.plan.document import Move, Plan
 from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 from allocenv.utils.errors import InputError
+from allocenv.utils.notes import Weight, with_weight
 from tests.support.troubled_clusters import GIB, write_json
 
 SECONDS = 0.2
@@ -296,3 +297,16 @@ def test_the_script_stops_after_a_wave_in_which_a_migration_failed(tmp_path, exi
     assert process.returncode == 1
     assert "STOPPED" in process.stderr
     assert sorted((tmp_path / "log").read_text().split()) == ["/nodes/a/qemu/100/migrate", "/nodes/a/qemu/101/migrate"]
+
+
+def test_an_offline_node_is_named_with_its_guests(tmp_path):
+    absent = [
+        {"id": "node/west", "type": "node", "node": "west", "status": "offline"},
+        guest(9, "west", status="unknown"),
+    ]
+    write_lists(tmp_path, cluster=[node("a"), node("b"), guest(1, "a"), *absent])
+
+    (note,) = with_weight(read_cluster(tmp_path).notes, Weight.SETTING)
+
+    assert "(west)" in note.text
+    assert "1 guest" in note.text

@@ -52,6 +52,13 @@ def test_the_plan_ends_with_its_last_gain():
     assert len(best_fit(cluster, compiled_objective_of(cluster), max_moves=5)) == 0
 
 
+def test_a_generous_time_limit_changes_nothing():
+    vms = [(pm, cells, cores) for cells, cores in [((0,), 28), ((0,), 8), ((1,), 36)] for pm in range(4)]
+    cluster = two_node_cluster(4, vms)
+
+    assert len(best_fit(cluster, compiled_objective_of(cluster), max_moves=10, seconds=1000.0)) == 4
+
+
 def test_the_plan_ends_at_the_goal():
     vms = [(pm, cells, cores) for cells, cores in [((0,), 28), ((0,), 8), ((1,), 36)] for pm in range(4)]
     cluster = two_node_cluster(4, vms)

@@ -418,3 +418,12 @@ def test_what_differs_between_copies_of_a_template_is_not_mixed_up() -> None:
     assert [cluster.pm_ids[pm] for pm in cluster.bin_of] == ["a", "a", "b"]
     assert cluster.shape_demand[cluster.shape_of, 0].tolist() == [1000, 3000, 1000]
     assert cluster.capacity[0].tolist() == [8000, 7000]  # the pod that ends holds its room
+
+
+@pytest.mark.parametrize("indent", [None, 4])
+def test_a_dump_in_one_file_is_refused_with_a_command_that_works(indent, tmp_path):
+    documents = [json.dumps({"kind": kind, "items": []}, indent=indent) for kind in ("NodeList", "PodList")]
+    (tmp_path / "all.txt").write_text("\n".join([*documents, "==== START logs ===="]))
+
+    with pytest.raises(InputError, match="--output-directory"):
+        read_kubernetes(tmp_path / "all.txt")
