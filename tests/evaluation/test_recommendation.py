@@ -129,7 +129,8 @@ def test_an_exposed_pretrained_row_changes_no_advice_among_the_others(costs, exp
         (
             around(92),
             around(92),
-            "Fine-tuning did not help. Use the pretrained agent: it is 8.0% better than the heuristic rule.",
+            "The new agent is equal to the pretrained agent, which leaves open whether fine-tuning helped. "
+            "Use the pretrained agent: it is 8.0% better than the heuristic rule.",
         ),
         (
             around(90, 2),
@@ -138,7 +139,7 @@ def test_an_exposed_pretrained_row_changes_no_advice_among_the_others(costs, exp
             "Use mine: it is 10.0% better than the heuristic rule.",
         ),
         (
-            around(99.8, 0.2),
+            around(99.8, 0.19),  # without an exact tie, which would be no evidence
             around(100.1),
             "Fine-tuning did not help. "
             "Use the heuristic rule, which is simpler: your agent is 0.2% better, and the data rules out a gain of 1%.",

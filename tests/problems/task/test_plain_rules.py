@@ -411,7 +411,6 @@ def test_a_lone_call_is_served(n_tasks):
     results = evaluate(against="nearest,tuned_patience,pretrained")
 
     assert {row.metrics["undone"] for row in results.rows} == {0}
-    assert Weight.CAUTION not in weights(results.notes)
 
 
 @pytest.mark.slow

@@ -11,10 +11,10 @@ from allocenv.evaluation.analysis.recommendation import recommend
 from allocenv.problems.budget.instances.recorded import load_log
 from allocenv.problems.budget.readers.filters import FILTERED_LOG
 from allocenv.problems.budget.readers.history import read_history
-from allocenv.problems.budget.spec import SPEC
+from allocenv.utils.display.log import warn_once
 from allocenv.utils.notes import Weight, with_weight
 from tests.support.notes import words
-from tests.support.own_inputs import write
+from tests.support.own_inputs import BRIEF, write
 
 
 @pytest.fixture(autouse=True)
@@ -79,11 +79,14 @@ def test_a_log_without_uniform_groups_seems_filtered(counts, group_size, seems_f
 
 
 @pytest.mark.slow
-def test_plan_and_train_warn_of_a_filtered_log():
+def test_plan_and_train_warn_of_a_filtered_log(caplog):
     log = write_filtered_log()
 
     assert str(FILTERED_LOG) in str(allocenv.plan("budget", log))
-    assert "filtered" in SPEC.training_advice(allocenv.make_problem("budget", source=log), "two_stage", 1.0)
+
+    warn_once.cache_clear()
+    allocenv.train("budget", overrides=BRIEF | {"source": log, "passes": 0.25}, progress=False)
+    assert str(FILTERED_LOG) in caplog.messages
 
 
 @pytest.mark.slow

@@ -11,6 +11,7 @@ from allocenv.problems.storage.instances.sources import TraceOptions, reading_no
 from allocenv.problems.storage.own_data import split
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.readers.pieces import separate_systems_note
+from allocenv.problems.storage.readers.registry import ONLY_READS
 from allocenv.problems.storage.report import REPORT
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.notes import Weight
@@ -99,7 +100,7 @@ def test_files_without_a_clock_count_as_separate_systems():
     for seed in range(2):
         np.random.default_rng(seed).integers(300, size=200, dtype="<u4").tofile(f"hours/{seed}.u32le")
 
-    assert notes("hours") == [separate_systems_note(2, are_simultaneous=False)]
+    assert notes("hours") == [separate_systems_note(2, are_simultaneous=False), ONLY_READS]
 
     Path("hours/copy.u32le.gz").write_bytes(gzip.compress(Path("hours/0.u32le").read_bytes()))
     with pytest.raises(allocenv.UserError, match="would count twice"):
