@@ -220,6 +220,9 @@ def legend(results: ResultData, reference: str | None = None) -> list[str]:
 
 def interval_units(results: ResultData) -> list[str]:
     """Return the names of the samples that the interval of a difference covers."""
+    if results.n_independent == 1 < len(results.labels):
+        return []
+
     units = []
     if len(results.labels) > 1 and results.sources:
         units.append(f"the {results.n_independent} recordings from which the instances were cut")
@@ -407,6 +410,8 @@ def _describe_scale(results: ResultData) -> str:
 
 def _describe_intervals(results: ResultData) -> str:
     units = interval_units(results)
+    if not units and len(results.labels) > 1:
+        return "These instances count as one, which gives no confidence interval."
     if not units:
         return "A single instance gives no confidence interval."
 
