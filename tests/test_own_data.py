@@ -455,8 +455,8 @@ def test_voting_reads_other_columns():
 
 
 def test_a_second_input_is_refused_and_not_ignored(fails):
-    assert "--input takes one path" in fails("train", "storage", "--input", "a.csv", "--input", "b.csv")
-    assert "--instances takes one path" in fails("evaluate", "storage", "--instances", "a.csv", "--instances", "b.csv")
+    assert "--input is given twice" in fails("train", "storage", "--input", "a.csv", "--input", "b.csv")
+    assert "--instances is given twice" in fails("evaluate", "storage", "--instances", "a.csv", "--instances", "b.csv")
 
 
 @pytest.mark.parametrize(("command", "option"), [("train", "--input"), ("evaluate", "--instances")])

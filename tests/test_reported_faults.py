@@ -110,7 +110,8 @@ def test_a_vector_environment_masks_the_rows_that_lack_a_metric():
 def test_hparams_has_the_settings_of_all_agents(tmp_path):
     for setting in ("ent_coef", "step_size"):
         writer = TensorBoardWriter(tmp_path / setting, "vm", ObjectiveLabel())
-        writer.record_hparams({setting: 1.0})
+        writer.set_config({setting: 1.0})
+        writer.record_hparams()
         writer.record_best(0, objective=1.0, score=0.5)
         writer.close()
 

@@ -112,6 +112,7 @@ def run_with(config, seed, gain_by_decisions, is_finished=True, **other_baseline
         config=replace(config, seed=seed),
         folder=Path(config.problem.replace(":", "."), f"base-seed{seed}"),
         code="",
+        last_weights="",
         setting=config.problem,
         evaluations=[CurvePoint(decisions, 0.0, -gain) for decisions, gain in gain_by_decisions.items()],
         is_finished=is_finished,

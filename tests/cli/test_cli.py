@@ -172,7 +172,7 @@ def test_a_mistyped_agent_of_a_users_problem_gets_a_suggestion(fails):
         ("train VMRescheduling-v5", "called vm"),
         ("train allocenv/StorageMigration-v5", "called storage/migration"),
         ("evaluate allocenv/RolloutBudget-v3", "`budget`"),
-        ("evaluate RolloutBudget-v1", "`budget`"),
+        ("evaluate vm RolloutBudget-v1", "`budget`"),
         ("watch TaskAllocation-v2", "`task`"),
         ("evaluate vm --agent vm", "vm_two_stage"),
     ],

@@ -148,7 +148,9 @@ def test_the_default_reference_is_valid_and_no_oracle():
 
     assert choose_reference(results) == "honest"
     assert choose_reference(results, "slow") == "slow"
-    with pytest.raises(ValueError, match="`reference`: expected one of oracle_x, cheat, honest, slow, got 'other'"):
+    with pytest.raises(
+        ValueError, match="`reference`: expected one of oracle_x, cheat, honest, slow, heuristic, got 'other'"
+    ):
         choose_reference(results, "other")
 
 
@@ -253,11 +255,16 @@ def test_equal_methods_rarely_get_a_verdict(n_instances, n_seeds, n_runs):
 @pytest.mark.parametrize(
     ("checkpoint", "name", "note", "warnings"),
     [
-        (CheckpointInfo(True, 2000, 4096, 4000), "mine", "the best checkpoint of mine (step 2,000)", []),
+        (
+            CheckpointInfo(True, 2000, 4096, 4000),
+            "mine (step 2,000 of 4,096)",
+            "the best checkpoint of mine (step 2,000)",
+            [],
+        ),
         (CheckpointInfo(False, 4096, 4096, 4000), "mine", "the last checkpoint of mine (step 4,096)", []),
         (
             CheckpointInfo(False, 1000, 2000, 4000),
-            "mine (unfinished)",
+            "mine (step 1,000 of 2,000, unfinished)",
             "a checkpoint of mine (step 1,000)",
             ["unfinished, at step 2,000 of 4,000"],
         ),
@@ -360,7 +367,9 @@ def test_the_mean_bound_is_printed_only_if_every_instance_has_one():
     with_all_bounds = replace(RESULTS, bounds={"i": 0.2, "j": 0.1})
     with_one_bound = replace(RESULTS, bounds={"i": 0.2})
 
-    assert footnotes(with_all_bounds) == ["Bound: no method can have a mean objective below 0.1500."]
+    assert footnotes(with_all_bounds) == [
+        Note("Bound: no method can have a mean objective below 0.1500.", Weight.DETAIL)
+    ]
     assert footnotes(with_one_bound) == []
 
 

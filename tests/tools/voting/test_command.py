@@ -136,7 +136,9 @@ def test_an_unusable_server_gives_one_line(cli, response, message):
     ],
 )
 def test_invalid_options(fails, options, message):
-    assert message in fails(*command("http://127.0.0.1:9/v1", *options))
+    url, *others = options[1:] if options[0] == "--url" else ["http://127.0.0.1:9/v1", *options]
+
+    assert message in fails(*command(url, *others))
 
 
 @pytest.mark.parametrize(

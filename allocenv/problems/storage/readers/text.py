@@ -130,7 +130,7 @@ def read_columns(columns: TraceColumns, path: str, limit: int | None, errors: Er
         requests = requests._replace(time=requests.time + days * DAY_NS)
         if days.any():
             remark = f"The times have no date and pass midnight, so they are read as {days.max() + 1} consecutive days."
-        notes.append(Note(remark, Weight.SETTING))
+            notes.append(Note(remark, Weight.SETTING))
     return FileContent(requests, columns.units, total_non_requests, tuple(notes))
 
 

@@ -215,7 +215,7 @@ def test_the_folders_that_trl_and_verl_log_are_histories(tmp_path):
 
     two = table.append_column("format", [[1.0] * 4])
     parquet.write_table(two, tmp_path / "two.parquet")
-    with pytest.raises(InputError, match=r"found 'accuracy, format'.*--columns, such as reward=accuracy"):
+    with pytest.raises(InputError, match=r"accuracy, format.*--columns reward=NAME"):
         read_history(tmp_path / "two.parquet")
 
 

@@ -64,7 +64,7 @@ def test_a_file_of_a_stored_set_is_told_how_to_get_a_snapshot(tmp_path: Path) ->
     ("content", "message"),
     [
         (b'{"items": [{"kind": "No', "line 1, column 21: found 'the end of the file', expected the rest"),
-        (b'{"items": []} {}', "line 1, column 15: found '{}', expected a single JSON document"),
+        (b'{"items": []} {}', "line 1, column 15: the file goes on after its first JSON document"),
     ],
 )
 def test_broken_json_is_reported_with_its_place(tmp_path: Path, content: bytes, message: str) -> None:

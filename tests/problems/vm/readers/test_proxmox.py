@@ -12,6 +12,7 @@ from allocenv.tools.vm.plan.document import Move, Plan
 from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 from allocenv.utils.errors import InputError
 from allocenv.utils.notes import Weight, with_weight
+from tests.support.notes import words
 from tests.support.troubled_clusters import GIB, write_json
 
 SECONDS = 0.2
@@ -96,7 +97,7 @@ def test_nodes_keep_headroom_and_stopped_guests_are_left_out(resources_file):
     assert vcpus == 16_000
     assert memory == int(0.95 * 64 * 1024)
     assert cpu_load == 0.8 * 16_000
-    assert "Stopped guests and templates (1) are not planned for" in cluster.notes[0].text
+    assert "Stopped guests and templates (1) are not planned for" in words(cluster.notes)
 
 
 def test_a_node_is_emptied_and_the_script_names_both_source_and_target(resources_file):
@@ -304,7 +305,7 @@ def test_an_offline_node_is_named_with_its_guests(tmp_path):
         {"id": "node/west", "type": "node", "node": "west", "status": "offline"},
         guest(9, "west", status="unknown"),
     ]
-    write_lists(tmp_path, cluster=[node("a"), node("b"), guest(1, "a"), *absent])
+    write_lists(tmp_path, resources=[node("a"), node("b"), guest(1, "a"), *absent])
 
     (note,) = with_weight(read_cluster(tmp_path).notes, Weight.SETTING)
 

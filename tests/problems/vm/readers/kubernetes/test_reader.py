@@ -85,7 +85,7 @@ def test_nothing_that_matters_is_left_out_of_large_files(seed: int, monkeypatch:
         )  # the plain parser follows
         assert values(read_kubernetes(Path("x"), text.encode())) == found
     everything = dump.read_json
-    monkeypatch.setattr(dump, "read_json", lambda path, content, schema: everything(path, content))
+    monkeypatch.setattr(dump, "read_json", lambda path, content, schema, **options: everything(path, content))
     monkeypatch.setattr(dump, "parse_elements", lambda raw_list, schema: raw_list.elements())
     assert values(read_kubernetes(Path("x"), text)) == found
 
