@@ -3,7 +3,7 @@
 import csv
 import json
 import re
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import numpy as np
@@ -19,6 +19,7 @@ from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.evaluation.report.curves import CurvePoint, StoredRun, curves_csv, learning_curves, read_training
 from allocenv.evaluation.report.html import render_report
+from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.utils.errors import InputError
 from tests.support.training import train_briefly
 
@@ -150,12 +151,20 @@ def test_seeds_from_before_and_after_an_edit_are_not_pooled(tiny):
     assert [curve.n_seeds for curve in group.curves] == [1, 1]
 
 
+@dataclass(frozen=True)
+class Variant(VMRescheduling):
+    penalty: float = 0.5
+
+
 def test_a_variant_shares_a_chart_with_its_control_and_the_lines_that_hold_for_both(tiny):
-    variant = run_with(replace(tiny(), problem="mine:Variant"), 0, {0: 0}, search=-11.0)
+    variant = run_with(replace(tiny(), problem=f"{__name__}:Variant"), 0, {0: 0}, search=-11.0)
 
     (group,) = learning_curves([variant, run_with(tiny(), 0, {0: 0}, search=-12.0)])
 
-    assert [curve.name for curve in group.curves] == ["base-seed0 [vm]", "base-seed0 [mine.Variant]"]
+    assert [curve.name for curve in group.curves] == [
+        "base-seed0 [problem=vm]",
+        f"base-seed0 [problem={__name__}:Variant, penalty=0.5]",
+    ]
     assert list(group.baselines) == ["naive", "rule"]
 
 
