@@ -76,7 +76,7 @@ def test_the_table_of_training_runs_names_the_problem_and_the_best_rule(tiny, tm
     train(
         tiny(total_steps=16),
         run,
-        scoring=Scoring(evaluate_fn=constant_objective(0.25), baselines=BaselineResults(baselines)),
+        scoring=Scoring(evaluate_fn=constant_objective(0.25), baselines=baselines),
         display=QUIET,
     )
 
@@ -97,7 +97,7 @@ def test_only_runs_with_the_same_baselines_share_a_chart(tiny, tmp_path):
         train(
             config,
             tmp_path / str(seed),
-            scoring=Scoring(evaluate_fn=constant_objective(0.25), baselines=BaselineResults(baselines)),
+            scoring=Scoring(evaluate_fn=constant_objective(0.25), baselines=baselines),
             display=QUIET,
         )
         runs.append(read_training(tmp_path / str(seed)))

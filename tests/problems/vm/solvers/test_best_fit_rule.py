@@ -52,11 +52,13 @@ def test_the_plan_ends_with_its_last_gain():
     assert len(best_fit(cluster, compiled_objective_of(cluster), max_moves=5)) == 0
 
 
-def test_a_generous_time_limit_changes_nothing():
+@pytest.mark.parametrize(("seconds", "n_moves"), [(1000.0, 4), (0.0, 1)])
+def test_the_plan_ends_when_its_time_is_up_and_no_earlier(seconds, n_moves, monkeypatch):
+    monkeypatch.setattr("allocenv.problems.vm.solvers.greedy.LOOKUPS_PER_SLICE", 0)  # check the time after every move
     vms = [(pm, cells, cores) for cells, cores in [((0,), 28), ((0,), 8), ((1,), 36)] for pm in range(4)]
     cluster = two_node_cluster(4, vms)
 
-    assert len(best_fit(cluster, compiled_objective_of(cluster), max_moves=10, seconds=1000.0)) == 4
+    assert len(best_fit(cluster, compiled_objective_of(cluster), max_moves=10, seconds=seconds)) == n_moves
 
 
 def test_the_plan_ends_at_the_goal():
