@@ -75,6 +75,12 @@ def test_a_table_is_what_its_results_give(name):
     assert table_on_page(name) == table_of(name)
 
 
+def without_options(arguments, flags):
+    """Return a command's arguments without these options and their values."""
+    pairs = zip(["", *arguments], arguments, strict=False)
+    return [word for previous, word in pairs if previous not in flags and word not in flags]
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "name",
@@ -82,8 +88,8 @@ def test_a_table_is_what_its_results_give(name):
 )
 def test_a_sample_of_a_table_can_be_recomputed(name, monkeypatch, tmp_path):
     monkeypatch.setattr("allocenv.evaluation.running.run.draw_pictures", lambda *arguments: [])  # saves time
-    # Of a repeated option, the last value applies.
-    app([*stored_arguments(name), *SAMPLE_OPTIONS[name].split(), "--out", str(tmp_path)], standalone_mode=False)
+    options = [*SAMPLE_OPTIONS[name].split(), "--out", str(tmp_path)]
+    app([*without_options(stored_arguments(name), options[::2]), *options], standalone_mode=False)
 
     recomputed = objectives(read_results(tmp_path))
     stored = objectives(read_results(STORED / name))

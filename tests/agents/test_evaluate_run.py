@@ -68,6 +68,8 @@ def test_an_unfinished_run_gets_a_warning_but_is_ranked(train_run):
         "place": place_of(run),
         "training": allocenv.load(run).checkpoint.training,
         "last_weights": last_weights(run),
+        "run": "mine",
+        "settings": allocenv.load(run).config.shown_settings,
     }
     assert results.checkpoints == {
         "mine@last": (CheckpointInfo(is_best=False, step=16, last_step=16, total_steps=64, **origin),),

@@ -41,7 +41,7 @@ def test_a_stock_sb3_model_is_evaluated_only_on_the_spaces_of_its_training(succe
     succeeds(*EVALUATE, "--agent", "model.zip", "--out", "out")
     assert table_in("out").valid["model"]
 
-    message = fails(*EVALUATE, "--agent", "model.zip", "--set", "n_pms=12")
+    message = fails("evaluate", "vm", "--set", "n_pms=12", "--against", "greedy", "--agent", "model.zip")
     assert "bins (10, " in message
     assert "bins (12, " in message
 
@@ -61,7 +61,8 @@ def test_a_custom_algorithm_is_trained_and_evaluated(succeeds):
     succeeds("train", "tiny.toml")
 
     succeeds(*EVALUATE, "--agent", "runs", "--out", "out")
-    assert set(table_in("out").index) == {"greedy", "tiny-seed0 [Cooling]", "tiny-seed0 [maskable_ppo]"}
+    names = {name.partition(",")[0].removesuffix("]") for name in table_in("out").index}
+    assert names == {"greedy", "tiny-seed0 [agent=own_algorithm:Cooling", "tiny-seed0 [agent=maskable_ppo"}
 
     custom_weights = allocenv.load("runs/vm/Cooling/tiny-seed0/checkpoints/last").weights
     stock_weights = allocenv.load("runs/vm/maskable_ppo/tiny-seed0/checkpoints/last").weights
@@ -87,7 +88,7 @@ def test_runs_of_the_same_name_get_a_row_each(succeeds):
     run = "vm/maskable_ppo/tiny-seed0"
     succeeds(*EVALUATE, "--agent", f"narrow/{run}", "--agent", f"wide/{run}", "--out", "out")
 
-    assert set(table_in("out").index) == {"greedy", "tiny-seed0 [narrow]", "tiny-seed0 [wide]"}
+    assert set(table_in("out").index) == {"greedy", "tiny-seed0 [width=8]", "tiny-seed0 [width=16]"}
 
 
 @pytest.mark.slow

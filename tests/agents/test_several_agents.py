@@ -121,13 +121,13 @@ def test_a_longer_run_keeps_its_length_while_the_others_go_on(tmp_path):
 
 @pytest.mark.slow
 def test_a_later_run_is_refused_before_an_earlier_one_has_written_anything(tmp_path):
-    run = train(BOTH[1], 1, tmp_path)
+    run = train(BOTH[1], 1, tmp_path, ["name=mine"])
     files = set(tmp_path.rglob("*.*"))
 
     with pytest.raises(allocenv.UserError, match="you asked for unit=2"):
-        train(MACHINES, 1, tmp_path, ["unit=2.0"])
+        train(MACHINES, 1, tmp_path, ["name=mine", "unit=2.0"])
     with lock_folder(Path(run)), pytest.raises(allocenv.UserError, match="another training"):
-        train(MACHINES, 1, tmp_path)
+        train(MACHINES, 1, tmp_path, ["name=mine"])
 
     assert set(tmp_path.rglob("*.*")) == files
 

@@ -11,11 +11,11 @@ from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.text import markdown_table
 from allocenv.utils.display.plotting import name_figure, to_png
 from allocenv.utils.errors import ArgumentError
-from allocenv.utils.files.io import write_atomically, write_together, writing
+from allocenv.utils.files.io import write_atomically, write_together
 from allocenv.utils.files.ownership import OutputFiles
 
 TABLE_FILE = "table.md"
-UNFINISHED_FILE = ".unfinished"  # it stays if saving fails, and lets the same command be run again
+UNFINISHED = "is_being_saved"  # this entry of `details` stays if saving fails, and lets the command be run again
 
 EVALUATION_FILES = OutputFiles(
     FILE, '"allocenv-results-', ("rows.csv", "rows.parquet", PLANS, TABLE_FILE, PICTURE, BASELINE_PICTURE)
@@ -33,9 +33,13 @@ class PictureFile(NamedTuple):
 def validate_unused(folder: Path) -> None:
     """Raise UserError if saving an evaluation in this folder would replace an earlier one, or any other file."""
     EVALUATION_FILES.validate_folder(folder)
-    if EVALUATION_FILES.are_in(folder) and not (folder / UNFINISHED_FILE).exists():
+    if EVALUATION_FILES.are_in(folder) and not _is_unfinished(folder):
         advice = "Choose another folder, or delete that one"
         raise ArgumentError(f"`out`: {folder} holds an earlier evaluation, which would be lost. {advice}.")
+
+
+def _is_unfinished(folder: Path) -> bool:
+    return f'"{UNFINISHED}": true'.encode() in (folder / FILE).read_bytes()
 
 
 def chart_files(charts: Mapping[str, Picture], origin: str) -> list[PictureFile]:
@@ -48,16 +52,14 @@ def chart_files(charts: Mapping[str, Picture], origin: str) -> list[PictureFile]
 def save_results(results: Results, draw_fn: Callable[[Results], Sequence[PictureFile]], folder: Path) -> list[Path]:
     """Write the results, their table and the pictures that `draw_fn` returns into a folder. Return the files' paths."""
     validate_unused(folder)  # another command may have taken it while this one ran
-    write_atomically(folder / UNFINISHED_FILE, "")
-    write_results(results, folder)  # first, so that the results are safe even if drawing fails
+
+    # The results come first, so that they are safe even if drawing fails.
+    write_results(replace(results, details={**results.details, UNFINISHED: True}), folder)
 
     pictures = draw_fn(results)
     write_together({folder / picture.name: picture.content for picture in pictures})
 
     captions = {picture.name: picture.caption for picture in pictures}
-    result_files = write_results(replace(results, pictures=captions), folder)
     write_atomically(folder / TABLE_FILE, markdown_table(results))
-
-    with writing(folder):
-        (folder / UNFINISHED_FILE).unlink(missing_ok=True)
+    result_files = write_results(replace(results, pictures=captions), folder)
     return [*result_files, *(folder / name for name in captions), folder / TABLE_FILE]

@@ -43,10 +43,10 @@ def test_a_run_under_another_name_is_a_new_one_and_out_is_used_or_refused(fails)
     ],
 )
 def test_a_changed_setting_is_refused_in_a_sentence_whose_remedy_works(change, sentence):
-    train()
+    train(settings={"name": "mine"})
 
     with pytest.raises(allocenv.UserError) as refusal:
-        train(settings=change)
+        train(settings=change | {"name": "mine"})
 
     assert f"{sentence} To keep the run, start a new one with --set name=NAME." in str(refusal.value)
     assert train(settings=change | {"name": "other"})
