@@ -328,7 +328,7 @@ def test_a_second_round_is_compared_with_the_first_and_cannot_replace_it():
     assert "initial" in second.evaluations[second.best.problem].kinds.values()
     assert "Fine-tuning did not help." in repr(second)
     with pytest.raises(allocenv.UserError, match="would replace the one that it starts from"):
-        train("missions", input="january", init=first, resume=False)
+        train("missions", {"name": Path(first).name}, input="january", init=first, resume=False)
 
 
 @pytest.mark.slow

@@ -54,7 +54,7 @@ def test_an_interrupted_restart_leaves_no_old_run_to_pass_for_a_new_one(cli, mon
 
 def test_the_advice_on_one_refused_run_spares_the_others(cli):
     train(seed=0)
-    refused = train(overrides={"agent_params.step_size": 2.0}, seed=1)
+    refused = train(overrides={"agent_params.step_size": 2.0, "name": "cma_es"}, seed=1)
 
     _, _, err = cli(*COMMAND)
     shutil.rmtree(refused)
