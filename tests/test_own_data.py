@@ -326,7 +326,7 @@ def test_a_second_round_is_compared_with_the_first_and_cannot_replace_it():
     second = train("missions", {"train.learning_rate": 1e-9}, input=write_days("february", range(3, 6)), init=first)
 
     assert "initial" in second.evaluations[second.best.problem].kinds.values()
-    assert "Fine-tuning did not help." in repr(second)
+    assert "The new agent is equal to " in repr(second)
     with pytest.raises(allocenv.UserError, match="would replace the one that it starts from"):
         train("missions", {"name": Path(first).name}, input="january", init=first, resume=False)
 
