@@ -23,7 +23,7 @@ from allocenv.evaluation.results import Results
 from allocenv.utils.display.escaping import spreadsheet_csv
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.checksums import CHECKSUM, verify_checksum, with_checksum
-from allocenv.utils.files.io import read_json_object, write_together
+from allocenv.utils.files.io import read_json_object, write_atomically, write_together
 from allocenv.utils.validation import convert
 
 FORMAT = "allocenv-results-6"
@@ -58,6 +58,11 @@ def write_results(results: Results, folder: Path) -> list[Path]:
 
     write_together({folder / name: content for name, content in contents.items()})
     return [folder / name for name in contents]
+
+
+def rewrite_document(results: Results, folder: Path) -> None:
+    """Write results.json again, for results whose rows are those that `write_results` has saved."""
+    write_atomically(folder / FILE, _to_json(_converted(results)))
 
 
 def read_results(path: Path) -> Results:

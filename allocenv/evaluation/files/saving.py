@@ -6,7 +6,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 from allocenv.core.reporting.report import Picture
-from allocenv.evaluation.files.result_files import BASELINE_PICTURE, FILE, PICTURE, PLANS, write_results
+from allocenv.evaluation.files.result_files import (
+    BASELINE_PICTURE,
+    FILE,
+    PICTURE,
+    PLANS,
+    rewrite_document,
+    write_results,
+)
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.text import markdown_table
 from allocenv.utils.display.plotting import name_figure, to_png
@@ -54,12 +61,12 @@ def save_results(results: Results, draw_fn: Callable[[Results], Sequence[Picture
     validate_unused(folder)  # another command may have taken it while this one ran
 
     # The results come first, so that they are safe even if drawing fails.
-    write_results(replace(results, details={**results.details, UNFINISHED: True}), folder)
+    result_files = write_results(replace(results, details={**results.details, UNFINISHED: True}), folder)
 
     pictures = draw_fn(results)
     write_together({folder / picture.name: picture.content for picture in pictures})
 
     captions = {picture.name: picture.caption for picture in pictures}
     write_atomically(folder / TABLE_FILE, markdown_table(results))
-    result_files = write_results(replace(results, pictures=captions), folder)
+    rewrite_document(replace(results, pictures=captions), folder)
     return [*result_files, *(folder / name for name in captions), folder / TABLE_FILE]
