@@ -12,13 +12,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, SupportsInt, TypeAlias
 
 from allocenv.agents.acting.agent import Agent
-from allocenv.agents.config.overrides import PARAMS_PREFIX, read_overrides
+from allocenv.agents.config.overrides import PARAMS_PREFIX, distinct_settings, read_overrides
 from allocenv.agents.config.run import MAX_SEED
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.core import Problem
 from allocenv.core.instances.instance_sets import TEST
 from allocenv.core.solving.clock import validate_seconds
-from allocenv.evaluation.inputs.baselines import FOR_VERDICT, MAIN, split_own_rules
+from allocenv.evaluation.inputs.baselines import FOR_VERDICT, MAIN, pretrained_starts, split_own_rules
 from allocenv.evaluation.inputs.setting import Instances, choose_setting
 from allocenv.evaluation.inputs.subjects import Subject, find_subjects
 from allocenv.evaluation.inputs.train_results import all_runs, runs_apart
@@ -86,7 +86,8 @@ def train(
             includes the values in `overrides`.
         out: the parent folder for runs. View their curves with `tensorboard --logdir OUT`.
         resume: whether to continue an existing run with the same name. If False, that run is deleted, provided that
-            it was trained on the same data.
+            it was trained on the same data. Unless you set a `name`, a run with other settings is left alone, and the
+            new one is named after the setting that differs.
         progress: whether to show a progress bar, the validation results and any verdict.
         callback: a Stable-Baselines3 callback or a list of them, as for `learn`. If one returns False, the run is saved
             and returned unfinished. Only `two_stage` and SB3's algorithms take callbacks, and not with shards.
@@ -101,7 +102,7 @@ def train(
         and `load` the best. Of several problems, take one as in `result.problems["vm"]`.
 
     Raises:
-        UserError: a setting is invalid or would have no effect, or a folder holds a run with a different config.
+        UserError: a setting is invalid or would have no effect, or the `name` is that of a run with another config.
             Nothing has been written then.
         KeyboardInterrupt: training was interrupted. The same call resumes it.
     """
@@ -113,9 +114,14 @@ def train(
     if init is not None and not isinstance(init, str | os.PathLike):
         raise UserError(f"init: expected a name or a path, got {type(init).__name__}. Save the model first.")
 
+    start = {} if init is None else {"init": os.fspath(init)}
+    settings = distinct_settings([*read_overrides(overrides).items(), *start.items()])
+    if seed is not None and settings.get("seed", seed) != seed:
+        raise ArgumentError(f"`seed`: the seed is set twice, to {seed} and {settings['seed']}. Leave one of them out.")
+
     engine_options = EngineOptions(engine, address, processes)
     options = TrainOptions(
-        overrides=read_overrides(overrides) | ({} if init is None else {"init": os.fspath(init)}),
+        overrides=settings,
         seed=seed,
         seeds=seeds,
         planners_params=planners_params,
@@ -167,7 +173,8 @@ def load(source: object) -> Agent:
 
             - the name of a pretrained agent, such as `"vm_two_stage"` (`allocenv list` shows them);
             - the name of a heuristic that needs only the observation, such as `"look_ahead"`;
-            - a run folder, for its last checkpoint, or an earlier one that validation has shown to be clearly better;
+            - a run folder, for its last checkpoint, or an earlier one that validation has shown to be clearly better.
+              If the problem overrides `shape_reward`, it is always the last;
             - `RUN/checkpoints/last`, or `RUN/checkpoints/step-N`;
             - a .safetensors file written by `allocenv export weights`;
             - a Stable-Baselines3 model, or its .zip file;
@@ -247,7 +254,8 @@ def evaluate(
             settings. A folder that holds an evaluation is refused. On a built-in problem, an interrupted one resumes.
         limit: the number of instances to use. A generated set draws more if needed, and keeps its first ones.
             Without a search, a generated `test` has at least 100 on a built-in problem, and up to 400 on yours.
-        reference: the baseline for paired differences; by default the best heuristic.
+        reference: the baseline for paired differences: one of the methods, `"naive"`, `"pretrained"`, or by default
+            `"heuristic"`, the best of them.
         seed: the first seed for randomised solvers.
         seeds: the number of seeds to run each method with on each instance.
         sampled: whether each two-stage agent also gets a row `NAME_sampled`, its best of many episodes in `seconds`.
@@ -319,6 +327,7 @@ def evaluate(
             seeds=seeds,
             searches=searches,
             own_rules=tuple(rule_groups),
+            pretrained_starts=pretrained_starts(groups),
             progress=progress,
         )
         if job.setting.n_for_verdict > len(job.setting.instances) and not job.has_searches:
@@ -537,7 +546,8 @@ def _agent_groups(agents: object) -> dict[str, list[Agent]]:
 
 
 def _all_params(params: Mapping[str, Any] | None, more_params: Mapping[str, Any]) -> dict[str, Any]:
-    return {key.removeprefix(PARAMS_PREFIX): value for key, value in {**(params or {}), **more_params}.items()}
+    settings = distinct_settings([*(params or {}).items(), *more_params.items()])
+    return {key.removeprefix(PARAMS_PREFIX): value for key, value in settings.items()}
 
 
 def _params_for_files(subject: Subject, problem: Any, given: Collection[str]) -> dict[str, Any]:

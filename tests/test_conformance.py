@@ -13,7 +13,7 @@ import typer
 import allocenv
 from allocenv.agents.config import RunConfig, config_names, configs_for_problem
 from allocenv.agents.config.train import N_EVALUATIONS
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, train
 from allocenv.agents.training.validation import Validation
 from allocenv.cli.app import app
 from allocenv.core.batch import Batch
@@ -27,7 +27,9 @@ from allocenv.evaluation.inputs.setting import choose_setting
 from allocenv.heuristics import first_fit, random_legal
 from allocenv.problems.registry import REGISTRY, solvers_of, spec_of
 from allocenv.utils.hashing import fingerprint
+from allocenv.utils.notes import Weight, with_weight
 from allocenv.wrappers.two_step import is_two_step
+from tests.support.notes import words
 from tests.support.training import SHORT_TRAINING, SMALL_FILE, SMALL_PARAMS, assert_same_weights
 
 every_problem = pytest.mark.parametrize("name", REGISTRY)
@@ -275,9 +277,9 @@ def test_a_resumed_training_ends_with_the_weights_of_an_uninterrupted_one(name, 
     first_half = RunConfig.load(f"{name}/two_stage", overrides)
     whole = RunConfig.load(f"{name}/two_stage", overrides | {"train.total_steps": 64})
 
-    train(whole, tmp_path / "uninterrupted", progress=False)
-    train(first_half, tmp_path / "resumed", progress=False)
-    result = train(whole, tmp_path / "resumed", progress=False)
+    train(whole, tmp_path / "uninterrupted", display=QUIET)
+    train(first_half, tmp_path / "resumed", display=QUIET)
+    result = train(whole, tmp_path / "resumed", display=QUIET)
 
     assert result.step == 64
     assert_same_weights(tmp_path / "resumed", tmp_path / "uninterrupted")
@@ -400,7 +402,7 @@ def test_a_row_is_one_episode_and_its_searches_are_no_worse():
         assert objectives[f"mine_{search}"] == pytest.approx(objectives[f"two_stage_{search}"])
         assert objectives[f"two_stage_{search}"] <= objectives["two_stage"]
         assert {row.limit for row in results.rows if row.method.endswith(search)} == {0.05}
-        assert any(note.startswith(f"NAME_{search} ") for note in results.details["background"])
+        assert f"NAME_{search} " in words(with_weight(results.notes, Weight.DETAIL))
 
 
 @pytest.mark.slow

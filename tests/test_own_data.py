@@ -21,6 +21,7 @@ from allocenv.problems.storage.own_data import BLOCK_REQUESTS
 from allocenv.tools.registry import planners_params
 from allocenv.utils.hashing import fingerprint
 from tests.support.machines import Machines
+from tests.support.notes import words
 from tests.support.own_inputs import (
     BRIEF,
     write,
@@ -325,9 +326,9 @@ def test_a_second_round_is_compared_with_the_first_and_cannot_replace_it():
     second = train("missions", {"train.learning_rate": 1e-9}, input=write_days("february", range(3, 6)), init=first)
 
     assert "initial" in second.evaluations[second.best.problem].kinds.values()
-    assert "Fine-tuning did not help." in repr(second)
+    assert "The new agent is equal to " in repr(second)
     with pytest.raises(allocenv.UserError, match="would replace the one that it starts from"):
-        train("missions", input="january", init=first, resume=False)
+        train("missions", {"name": Path(first).name}, input="january", init=first, resume=False)
 
 
 @pytest.mark.slow
@@ -370,7 +371,7 @@ def test_a_run_from_the_pretrained_migration_agent_inherits_its_public_traces():
 def test_a_column_that_may_hold_lengths_is_named():
     log = write("log.csv", ["prompt_id,correct,rollouts,n_tok", "p,1,8,800"])
 
-    assert "--columns tokens=n_tok" in read_history(log).notes[0]
+    assert "--columns tokens=n_tok" in words(read_history(log).notes)
     assert not read_history(log, "tokens=n_tok").notes
 
 
@@ -454,8 +455,8 @@ def test_voting_reads_other_columns():
 
 
 def test_a_second_input_is_refused_and_not_ignored(fails):
-    assert "--input takes one path" in fails("train", "storage", "--input", "a.csv", "--input", "b.csv")
-    assert "--instances takes one path" in fails("evaluate", "storage", "--instances", "a.csv", "--instances", "b.csv")
+    assert "--input is given twice" in fails("train", "storage", "--input", "a.csv", "--input", "b.csv")
+    assert "--instances is given twice" in fails("evaluate", "storage", "--instances", "a.csv", "--instances", "b.csv")
 
 
 @pytest.mark.parametrize(("command", "option"), [("train", "--input"), ("evaluate", "--instances")])

@@ -27,6 +27,7 @@ from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.utils.errors import ArgumentError
 
+REFERENCE_ROLES = (kinds.NAIVE, kinds.HEURISTIC, kinds.PRETRAINED)  # these words stand for a method, as in `against`
 GAP_TOLERANCE = 1e-9  # an objective this close to the best known one, or to a bound, has reached it
 
 # Percentages are misleading when the best known objective is near zero. Gaps are therefore reported as absolute
@@ -129,12 +130,25 @@ def choose_reference(results: ResultData, requested: str | None = None) -> str:
     Raises:
         UserError: the requested method is not among the results.
     """
-    if requested is not None:
-        validate_reference(requested, results.methods)
-        return requested
-    if results.details.get("reference") in results.methods:
-        return str(results.details["reference"])
-    return default_reference(results)
+    validate_reference(requested, {method: results.kinds.get(method, kinds.HEURISTIC) for method in results.methods})
+    name = requested or results.details.get("reference")
+    return (name and find_reference(results, name)) or default_reference(results)
+
+
+def find_reference(results: ResultData, name: str) -> str | None:
+    """Return the method that has this name, or else the one for which it stands as one of the `REFERENCE_ROLES`."""
+    if name in results.methods:
+        return name
+    if name == kinds.NAIVE and results.naive in results.methods:
+        return results.naive
+    if name == kinds.HEURISTIC and (rule := best_rule(results)):
+        return rule
+
+    def rank(method: str) -> tuple[bool, float]:
+        return not is_valid(results, method), values_by_instance(results, method).mean()
+
+    of_kind = [method for method in results.methods if results.kinds.get(method) == name and name in REFERENCE_ROLES]
+    return min((method for method in of_kind if method not in results.searches), key=rank, default=None)
 
 
 def default_reference(results: ResultData) -> str:
@@ -177,10 +191,12 @@ def scale_of(results: ResultData) -> Scale | None:
     return Scale.between(naive_costs, rule_costs)
 
 
-def validate_reference(reference: str | None, methods: Sequence[str]) -> None:
-    """Raise UserError unless the reference is None or one of the methods."""
-    if reference is not None and reference not in methods:
-        raise ArgumentError(f"`reference`: expected one of {', '.join(methods)}, got {reference!r}.")
+def validate_reference(reference: str | None, kind_by_method: Mapping[str, str]) -> None:
+    """Raise UserError unless the reference is None, one of the methods, or the role of one."""
+    roles = [role for role in REFERENCE_ROLES if role in kind_by_method.values()]
+    choices = list(dict.fromkeys([*kind_by_method, *roles]))
+    if reference is not None and reference not in choices:
+        raise ArgumentError(f"`reference`: expected one of {', '.join(choices)}, got {reference!r}.")
 
 
 def is_valid(results: ResultData, method: str) -> bool:
@@ -302,7 +318,7 @@ def _summarize_method(results: ResultData, method: str, reference: str, scale: S
         difference=difference,
         is_compared=is_compared,
         verdict=verdict(difference) if has_verdict else None,
-        win_rate=win_rate(_paired_differences(results, method, reference)),
+        win_rate=win_rate(independent_differences(results, method, reference)),
         gap=mean_gap(method_gaps),
         gap_iqm=float(interquartile_mean(existing_gaps, axis=0)) if len(existing_gaps) else math.nan,
         best_fraction=float(np.mean(valid & (is_best | (method_gaps <= GAP_TOLERANCE)))),
@@ -326,7 +342,7 @@ def _needed_more_time(results: ResultData, row: Row) -> bool:
 
 def difference_between(results: ResultData, method: str, other: str) -> Interval:
     """Return a method's mean cost minus another's. It has to hold on other instances, and for other training runs."""
-    difference = difference_interval(_paired_differences(results, method, other))
+    difference = difference_interval(independent_differences(results, method, other))
     if method == other:
         return difference
     return difference.widened(margin_over_trainings(results, method, other))
@@ -334,10 +350,11 @@ def difference_between(results: ResultData, method: str, other: str) -> Interval
 
 def has_interval(results: ResultData, method: str, other: str) -> bool:
     """Return whether the difference between two methods has been measured more than once."""
-    return len(_paired_differences(results, method, other)) > 1
+    return len(independent_differences(results, method, other)) > 1
 
 
-def _paired_differences(results: ResultData, method: str, other: str) -> Array:
+def independent_differences(results: ResultData, method: str, other: str) -> Array:
+    """Return a method's costs minus another's, with one for each of the `independent_values`."""
     differences = paired_differences(values_by_instance(results, method), values_by_instance(results, other))
     return independent_values(results, differences)
 

@@ -9,7 +9,6 @@ from typing import Any, NamedTuple, TypeAlias
 
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config import build_problem
-from allocenv.agents.data.similarity import largest_share, sketch_of
 from allocenv.core import Instance, Problem
 from allocenv.core.instances.instance_sets import (
     SAMPLED_SETS,
@@ -35,6 +34,7 @@ from allocenv.core.instances.supply import (
 )
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.room import with_room_for
+from allocenv.evaluation.inputs.near_copies import find_near_copies, near_copy_cautions
 from allocenv.problems.origins import origin_of
 from allocenv.problems.registry import (
     PROBLEMS,
@@ -50,6 +50,8 @@ from allocenv.problems.unused_params import validate_params_used
 from allocenv.problems.variants import added_params, as_variant, changed_defaults, control_class
 from allocenv.utils.code.imports import import_path, is_import_path
 from allocenv.utils.errors import UserError, one_line
+from allocenv.utils.files.folders import skipped_file_notes
+from allocenv.utils.notes import Note, Weight
 from allocenv.wrappers.conversion import as_problem
 
 GIVEN_SET = "given"  # the set name for instances passed as objects
@@ -79,13 +81,12 @@ class Setting(NamedTuple):
     params: Mapping[str, Any]  # set by the user, or by the instance set
     set_name: str  # includes the version suffix
     instances: list[tuple[str, Instance]]  # (label, instance) pairs
-    notes: list[str]  # printed below the table
-    training_notes: list[str]  # how the agents' training differed; only files have them
+    notes: list[Note]
     has_more: bool = False  # whether a higher limit would give more instances
     origin: str = ""  # where the instances come from, such as `synthetic data`
     n_for_verdict: int = 0  # to how many instances a generated test set is extended if no search has to play them
     with_rivals: bool = False  # whether the problem's best heuristic was tuned for another setting; see `scale_methods`
-    data_fault: str = ""  # see `Report.data_fault`
+    originals: Mapping[str, str] = {}  # near copy -> the instance with which it counts as one
 
     @property
     def is_generated(self) -> bool:
@@ -107,99 +108,180 @@ def choose_setting(
         UserError: an unknown problem, parameter or instance set, or a parameter that would have no effect.
     """
     agents = [agent for group in agent_groups.values() for agent in group]
+    request = _resolve_request(problem, params, instances)
+    chosen = _choose_problem(request, params_for_files)
+    _validate_added_params(chosen.problem, chosen.params, agents)
+
+    sample = _draw_sample(chosen.problem, request, limit)
+    resized_problem = _fit_problem(chosen.problem, request, sample, agents)
+
+    spec = spec_of(chosen.problem)
+    is_users_data = request.set_name in SAMPLED_SETS and _reads_users_files(chosen.problem)
+    originals = find_near_copies(sample.members, spec.own_data) if is_users_data else {}
+    notes = [
+        *_parameter_notes(chosen.name, chosen.params),
+        *validated_notes(spec.report.notes(chosen.problem, sample.instances), "Report.notes"),
+        *(_folder_notes(chosen.problem) if is_users_data else ()),
+        *near_copy_cautions(originals, len(sample.members), spec.own_data),
+        *sample.notes,
+        *_training_notes(chosen.problem, agent_groups),
+    ]
+
+    origin = origin_of(chosen.problem, request.set_name)
+    has_version = request.set_name != GIVEN_SET and request.stored_set is None
+    return Setting(
+        problem_name=chosen.name,
+        problem=resized_problem,
+        params=chosen.params,
+        set_name=full_name(request.set_name, spec.instance_set_version) if has_version else request.set_name,
+        instances=sample.members,
+        notes=notes,
+        has_more=sample.has_more,
+        origin=origin,
+        n_for_verdict=_size_for_verdict(resized_problem, sample.instances[0]) if sample.may_grow else 0,
+        with_rivals=not _is_usual_setting(chosen, request, origin),
+        originals=originals,
+    )
+
+
+class _Request(NamedTuple):
+    """The user's arguments, once it is clear what `instances` stands for."""
+
+    problem: str | Problem  # a name has no form, since that is among the parameters
+    problem_class: type[Problem]
+    given_params: Mapping[str, Any]
+    params: Mapping[str, Any]  # those, with any `source` that `instances` stands for, and without those of a stored set
+    instances: Instances
+    set_name: str  # without a version
+    set_params: dict[str, Any]  # the parameters that go with the set
+    stored_set: Path | None = None
+
+
+class _ChosenProblem(NamedTuple):
+    """The problem with all its parameters, before it is resized."""
+
+    name: str  # includes the form
+    problem: Problem
+    params: dict[str, Any]  # as the results show them
+
+
+class _Sample(NamedTuple):
+    """The instances that are played."""
+
+    members: list[tuple[str, Instance]]  # (label, instance) pairs
+    has_more: bool
+    may_grow: bool  # whether it is a generated test set whose size is left to us
+    notes: list[Note]
+
+    @property
+    def instances(self) -> list[Instance]:
+        return [instance for _, instance in self.members]
+
+
+def _resolve_request(problem: str | Problem, params: Mapping[str, Any], instances: Instances) -> _Request:
+    """Find out whether `instances` is a stored set, a source for the problem, a named set, or the instances."""
     if isinstance(problem, str):
         problem, params = resolve_form(problem, params)
     problem_class = PROBLEMS.find(problem) if isinstance(problem, str) else type(problem)
+    spec = spec_of(problem_class)
+
     if isinstance(instances, os.PathLike):  # always a path, even if it has the name of a set
-        names = {GIVEN_SET, *SAMPLED_SETS, *spec_of(problem_class).instance_sets, *problem_class.built_in_sources}
+        names = {GIVEN_SET, *SAMPLED_SETS, *spec.instance_sets, *problem_class.built_in_sources}
         instances = prefer_paths(os.fspath(instances), names)
-    set_name = os.fspath(instances) if isinstance(instances, str | os.PathLike) else GIVEN_SET
+    name = os.fspath(instances) if isinstance(instances, str | os.PathLike) else GIVEN_SET
 
-    given_params = params
-    stored_set = _stored_set(set_name, problem_class)
-    if stored_set is not None:
+    if stored_set := _stored_set(name, problem_class):
         set_params = _stored_params(stored_set, problem_class)
-        params = {key: value for key, value in params.items() if (key, value) not in set_params.items()}
+        own_params = {key: value for key, value in params.items() if (key, value) not in set_params.items()}
+        return _Request(problem, problem_class, params, own_params, instances, name, set_params, stored_set)
+
+    if _is_source(instances, problem_class):
+        with_source = _with_source(params, instances)
+        return _Request(problem, problem_class, params, with_source, TEST, TEST, spec.params_for(TEST))
+
+    set_name = bare_name(GIVEN_SET if is_import_path(name) else name, spec.instance_set_version)
+    return _Request(problem, problem_class, params, params, instances, set_name, spec.params_for(set_name))
+
+
+def _choose_problem(request: _Request, params_for_files: ParamsForFiles) -> _ChosenProblem:
+    """Build the named problem, or give the user's object its source."""
+    if isinstance(request.problem, str):
+        name = request.problem
+        problem, params = _build_named(name, request.set_params | dict(request.params), params_for_files)
     else:
-        if _is_source(instances, problem_class):
-            params = _with_source(params, instances)
-            instances = set_name = TEST
-        elif is_import_path(set_name):
-            set_name = GIVEN_SET
-        set_name = bare_name(set_name, spec_of(problem_class).instance_set_version)
-        set_params = spec_of(problem_class).params_for(set_name)
+        name = built_in(request.problem_class) or request.problem_class.__name__
+        problem = as_problem(request.problem, request.given_params)
+        if request.params:  # the source that `instances` stands for
+            problem = replace(problem, **request.params)  # type: ignore[type-var]
+        params = _non_default_params(problem) | dict(request.params)
 
-    if isinstance(problem, str):
-        problem_name = problem
-        all_params = set_params | dict(params)
-        problem = build_problem(problem_name, all_params, source=problem_name)
-        if _reads_users_files(problem):
-            suitable_params = params_for_files(problem, {*all_params, *changed_defaults(problem_class)})
-            if changes := {name: value for name, value in suitable_params.items() if value != getattr(problem, name)}:
-                all_params |= changes
-                problem = build_problem(problem_name, all_params, source=problem_name)
+    validate_generator_params(request.problem_class, getattr(problem, "source", None), request.params)
+    if params.get("source") is not None:
+        params["source"] = describe_source(params["source"])
+    return _ChosenProblem(form_name(name, params), problem, params)
+
+
+def _build_named(name: str, params: dict[str, Any], params_for_files: ParamsForFiles) -> tuple[Problem, dict[str, Any]]:
+    """Return a problem and its parameters, including those that suit the user's files."""
+    problem = build_problem(name, params, source=name)
+    if not _reads_users_files(problem):
+        return problem, params
+
+    suitable_params = params_for_files(problem, {*params, *changed_defaults(type(problem))})
+    changes = {key: value for key, value in suitable_params.items() if value != getattr(problem, key)}
+    if not changes:
+        return problem, params
+    return build_problem(name, params | changes, source=name), params | changes
+
+
+def _draw_sample(problem: Problem, request: _Request, limit: int | None) -> _Sample:
+    """Take the first instances of the set: up to the limit, or else as many as fit into memory."""
+    if request.stored_set is None:
+        all_members = _members(problem, request.instances, request.set_name)
     else:
-        problem_name = built_in(problem_class) or problem_class.__name__
-        problem = as_problem(problem, given_params)
-        if params:  # the source that `instances` stands for
-            problem = replace(problem, **params)  # type: ignore[type-var]
-        all_params = _non_default_params(problem) | dict(params)
+        all_members = read_members(request.stored_set, problem.instance_class)
 
-    validate_generator_params(problem_class, getattr(problem, "source", None), params)
-    _validate_added_params(problem, all_params, agents)
-    if all_params.get("source") is not None:
-        all_params["source"] = describe_source(all_params["source"])
+    n_that_fit = _n_that_fit(problem, all_members) if limit is None else None
+    members, has_more = take(all_members, limit or n_that_fit)
+    _validate_labels([label for label, _ in members])
 
-    if stored_set is None:
-        members = _members(problem, instances, set_name)
-    else:
-        members = read_members(stored_set, problem.instance_class)
-    n_that_fit = _n_that_fit(problem, members) if limit is None else None
-    labelled_instances, has_more = take(members, limit or n_that_fit)
-    _validate_labels([label for label, _ in labelled_instances])
+    texts = []
+    if limit is not None and len(members) < limit:
+        texts.append(f"The limit is {limit} instances, but this set has only {len(members)}.")
+    if n_that_fit is not None:
+        texts.append(f"These instances are large, so only {n_that_fit} are drawn to save memory. --limit draws more.")
 
+    is_generated_test = request.set_name == TEST and isinstance(all_members, GeneratedSet)
+    may_grow = is_generated_test and has_more and limit is None and n_that_fit is None
+    return _Sample(members, has_more, may_grow, [Note(text, Weight.SETTING) for text in texts])
+
+
+def _fit_problem(problem: Problem, request: _Request, sample: _Sample, agents: Sequence[Agent]) -> Problem:
+    """Return the problem with room for the instances. Raises UserError if a parameter has no effect on them."""
     has_fixed_sizes = any(agent.has_fixed_sizes(problem_for(agent, problem)) for agent in agents)
-    instance_list = [instance for _, instance in labelled_instances]
-    resized_problem = _resize(problem, instance_list, set_name, has_fixed_sizes)
+
+    # User-supplied instances may have different resources, so the original sizes are kept only if an agent needs them.
+    if request.set_name == GIVEN_SET and not has_fixed_sizes:
+        resized_problem = problem.for_instances(sample.instances)
+    else:
+        resized_problem = with_room_for(problem, sample.instances)
 
     # Parameters that size the spaces for a fixed-size agent do have an effect.
-    params_determine_spaces = has_fixed_sizes and resized_problem is problem
-    if not params_determine_spaces:
-        validate_params_used(problem, params, set_name)
+    if not (has_fixed_sizes and resized_problem is problem):
+        validate_params_used(problem, request.params, request.set_name)
+    return resized_problem
 
-    problem_name = form_name(problem_name, all_params)
-    notes = [*_parameter_notes(problem_name, all_params), *spec_of(problem).report.notes(problem, instance_list)]
-    is_users_data = set_name in SAMPLED_SETS and _reads_users_files(problem)
-    if is_users_data:
-        notes += _similarity_cautions(problem, labelled_instances)
-    if limit is not None and len(instance_list) < limit:
-        notes.append(f"The limit is {limit} instances, but this set has only {len(instance_list)}.")
-    if n_that_fit is not None:
-        notes.append(f"These instances are large, so only {n_that_fit} are drawn to save memory. --limit draws more.")
 
-    origin = origin_of(problem, set_name)
-    has_usual_params = has_default_params(problem) or (bool(set_params) and all_params == set_params)
-    is_own_generator = set_name in spec_of(problem).instance_sets and origin in (SYNTHETIC, GENERATED)
-    with_rivals = not (is_own_generator and has_usual_params)
-    may_extend = (
-        limit is None and n_that_fit is None and set_name == TEST and isinstance(members, GeneratedSet) and has_more
-    )
-    if set_name != GIVEN_SET and stored_set is None:
-        set_name = full_name(set_name, spec_of(problem).instance_set_version)
-    return Setting(
-        problem_name=problem_name,
-        problem=resized_problem,
-        params=all_params,
-        set_name=set_name,
-        instances=labelled_instances,
-        notes=notes,
-        training_notes=_training_notes(problem, agent_groups),
-        has_more=has_more,
-        origin=origin,
-        n_for_verdict=_size_for_verdict(resized_problem, instance_list[0]) if may_extend else 0,
-        with_rivals=with_rivals,
-        data_fault=spec_of(problem).report.data_fault(problem) if is_users_data else "",
-    )
+def _is_usual_setting(chosen: _ChosenProblem, request: _Request, origin: str) -> bool:
+    """Return whether these are the instances and the parameters for which the problem's best heuristic was tuned."""
+    is_own_generator = request.set_name in spec_of(chosen.problem).instance_sets and origin in (SYNTHETIC, GENERATED)
+    has_set_params = bool(request.set_params) and chosen.params == request.set_params
+    return is_own_generator and (has_default_params(chosen.problem) or has_set_params)
+
+
+def _folder_notes(problem: Problem) -> list[Note]:
+    """Return notes on the files in the folders of a problem's source that are not read."""
+    return skipped_file_notes(source_names(getattr(problem, "source", None)), getattr(problem, "file_pattern", "*"))
 
 
 def problem_for(agent: Agent, problem: Problem) -> Problem:
@@ -215,6 +297,15 @@ def problem_for(agent: Agent, problem: Problem) -> Problem:
         return with_interface(problem, interface).without_shaping()
     except UserError as error:
         raise UserError(f"{agent.name} acts with {_format_params(interface)}. {error}") from None
+
+
+def validated_notes(notes: Sequence[object], hook: str) -> list[Note]:
+    """Return what a problem's report has given as its notes. Raises UserError if one is a bare text, or the like."""
+    for note in notes:
+        if not isinstance(note, Note):
+            expected = "notes such as allocenv.Note(TEXT, allocenv.Weight.SETTING)"
+            raise UserError(f"{hook}: expected {expected}, got {one_line(repr(note), 60)}.")
+    return [note for note in notes if isinstance(note, Note)]
 
 
 def _n_that_fit(problem: Problem, members: Iterator[tuple[str, Instance]]) -> int | None:
@@ -307,14 +398,6 @@ def _validate_labels(labels: list[str]) -> None:
         raise UserError(f"instances: expected different names, got {max(labels, key=labels.count)} twice.")
 
 
-def _resize(problem: Problem, instances: Sequence[Instance], set_name: str, has_fixed_sizes: bool) -> Problem:
-    """Return the problem, resized to fit the instances."""
-    # User-supplied instances may have different resources, so the original sizes are kept only if an agent needs them.
-    if set_name == GIVEN_SET and not has_fixed_sizes:
-        return problem.for_instances(instances)
-    return with_room_for(problem, instances)
-
-
 def _non_default_params(problem: Any) -> dict[str, Any]:
     """Return the problem's numeric and string fields that differ from their defaults."""
     params = {}
@@ -326,36 +409,16 @@ def _non_default_params(problem: Any) -> dict[str, Any]:
     return params
 
 
-def _parameter_notes(problem_name: str, params: Mapping[str, Any]) -> list[str]:
+def _parameter_notes(problem_name: str, params: Mapping[str, Any]) -> list[Note]:
     """Return a note with the parameters in use, apart from those that the table's title has."""
     _, form_params = split_form(problem_name)
     other_params = {name: value for name, value in params.items() if name not in (*form_params, "source")}
-    return [f"Parameters: {_format_params(other_params)}."] if other_params else []
+    return [Note(f"Parameters: {_format_params(other_params)}.", Weight.SETTING)] if other_params else []
 
 
-def _similarity_cautions(problem: Problem, instances: Sequence[tuple[str, Instance]]) -> list[str]:
-    """Return a caution if some instances are nearly equal, since the intervals take them as independent."""
-    own_data = spec_of(problem).own_data
-
-    copies = []
-    sketches: list[str] = []
-    for label, instance in instances:
-        parts = list(own_data.parts(instance))
-        if largest_share(parts, sketches) >= own_data.near_copy_share:
-            copies.append(label)
-        sketches.append(sketch_of(parts, own_data.sketch_size))
-
-    if not copies:
-        return []
-    return [
-        f"Caution: {len(copies)} of these {len(instances)} instances, such as {copies[0]}, share many of their "
-        f"{own_data.parts_name} with an earlier one. The intervals take them as independent, and so are too narrow."
-    ]
-
-
-def _training_notes(problem: Problem, agent_groups: Mapping[str, Sequence[Agent]]) -> list[str]:
+def _training_notes(problem: Problem, agent_groups: Mapping[str, Sequence[Agent]]) -> list[Note]:
     """Return a note on each agent that was trained on another class, or with other parameters."""
-    notes = []
+    texts = []
     for name, group in agent_groups.items():
         agent = group[0]
         training_params = agent.training_record.params if agent.training_record else {}
@@ -366,14 +429,14 @@ def _training_notes(problem: Problem, agent_groups: Mapping[str, Sequence[Agent]
 
         own_problem = problem_for(agent, problem)
         if type(own_problem) is not type(problem):
-            notes.append(f"{name} was trained on {type(own_problem).__name__}, and observes as it did there.")
+            texts.append(f"{name} was trained on {type(own_problem).__name__}, and observes as it did there.")
 
         changed_params = {
             key: value for key, value in training_params.items() if getattr(own_problem, key, None) != value
         }
         if changed_params:
-            notes.append(f"The training episodes of {name} had {_format_params(changed_params)}.")
-    return notes
+            texts.append(f"The training episodes of {name} had {_format_params(changed_params)}.")
+    return [Note(text, Weight.DETAIL) for text in texts]
 
 
 def _format_params(params: Mapping[str, Any]) -> str:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from allocenv.problems.missions.routing.model import Routing
+from allocenv.utils.notes import Note
 
 
 class Shape(NamedTuple):
@@ -28,13 +29,15 @@ class MissionInstance:
         name: its label in tables.
         published: the objectives that other authors report for it, by method.
         notes: what was assumed in reading its file.
+        stated_settings: the settings that its file has, such as `speed`.
         task_names: the ids in a user's file, for pictures.
     """
 
     routing: Routing
     name: str = field(default="mission", compare=False)
     published: Mapping[str, float] = field(default_factory=dict, compare=False)
-    notes: tuple[str, ...] = field(default=(), compare=False)
+    notes: tuple[Note, ...] = field(default=(), compare=False)
+    stated_settings: Mapping[str, object] = field(default_factory=dict, compare=False)
     task_names: tuple[str, ...] = field(default=(), compare=False)
 
     @property

@@ -1,6 +1,5 @@
 """The solvers and instance sets of `missions`."""
 
-from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -12,9 +11,10 @@ from allocenv.core.reporting.report import Baselines, Report
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.instances.sets import INSTANCE_SETS, VERSION
-from allocenv.problems.missions.problem import Missions
+from allocenv.problems.missions.problem import FILE_SETTINGS, Missions
 from allocenv.problems.missions.readers.aircraft import AIRCRAFT_SETS
 from allocenv.problems.missions.solvers.registry import DESCRIPTIONS, solvers_for
+from allocenv.utils.notes import Note, merge_notes
 
 BASELINES = Baselines(
     naive="earliest_start",
@@ -23,7 +23,6 @@ BASELINES = Baselines(
     pretrained="two_stage",
     rivals=("hardest_first", "critical_path"),
 )
-MAX_NOTES = 3  # one that names a task differs from file to file
 METRIC_LABELS = {"makespan": "makespan (units of time)", "travel": "total travel time", "unserved": "tasks not served"}
 
 
@@ -33,16 +32,25 @@ def split_missions(problem: Missions) -> DataSplit:
 
 
 def tasks_of(mission: MissionInstance) -> list[list[float]]:
-    """Return the place, the needs, the duration and the value of each task."""
+    """Return the place, the needs, the duration and the value of each task.
+
+    Where a table of travel times stands in for the places, a task's place is the time from the first depot.
+    """
     routing = mission.routing
-    rows: list[list[float]] = np.column_stack([routing.task_xy, routing.need, routing.duration, routing.value]).tolist()
+    places = routing.task_xy if routing.task_xy.any() else routing.travel_times[routing.depots[0], : routing.n_tasks]
+    rows: list[list[float]] = np.column_stack([places, routing.need, routing.duration, routing.value]).tolist()
     return rows
 
 
-def notes(problem: Missions, missions: Sequence[MissionInstance]) -> list[str]:
-    """Return what was most often assumed in reading the files, such as their speed."""
-    counts = Counter(note for mission in missions for note in mission.notes)
-    return [f"In {count} of {len(missions)} files, {note}." for note, count in counts.most_common(MAX_NOTES)]
+def stated_params(problem: Missions) -> dict[str, object]:
+    """Return a value for each setting that any of the files has."""
+    stated = {name: value for mission in problem.missions for name, value in mission.stated_settings.items()}
+    return {name: stated[name] for name in FILE_SETTINGS if name in stated}
+
+
+def notes(problem: Missions, missions: Sequence[MissionInstance]) -> list[Note]:
+    """Return what was assumed in reading the files, such as their speed."""
+    return merge_notes([mission.notes for mission in missions], lambda text, files: f"In {files}, {text}.")
 
 
 SPEC = ProblemSpec(
@@ -53,7 +61,7 @@ SPEC = ProblemSpec(
     instance_set_version=VERSION,
     n_validation_instances=128,
     origins=dict.fromkeys(AIRCRAFT_SETS, origin.REAL),
-    own_data=OwnData(split_missions, parts=tasks_of, parts_name="tasks"),
+    own_data=OwnData(split_missions, parts=tasks_of, parts_name="tasks", stated_params=stated_params),
     report=Report(
         baselines=lambda problem: BASELINES,
         published=lambda mission: mission.published,

@@ -6,6 +6,7 @@ import numpy as np
 
 from allocenv.core.instances.own_data import DataSplit, OwnData, split_folder
 from allocenv.problems.task.instance import NO_RULES, TaskInstance
+from allocenv.problems.task.instances.files import stated_rules
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.report import describe_rules
 from allocenv.utils.hashing import fingerprint
@@ -17,7 +18,7 @@ def split(problem: TaskAllocation) -> DataSplit:
     if not problem.is_plain:
         return files
 
-    note = " ".join([files.note, *describe_rules(problem, problem.file_instances)])
+    note = " ".join([files.note, *map(str, describe_rules(problem, problem.file_instances))])
     return files._replace(settings={**files.settings, "train_params.step_limit": problem.max_steps}, note=note.strip())
 
 
@@ -32,4 +33,9 @@ def tasks_of(instance: TaskInstance) -> list[list[float]]:
     return rows
 
 
-OWN_DATA = OwnData(split=split, checksums=checksums, parts=tasks_of, parts_name="tasks")
+def stated_params(problem: TaskAllocation) -> dict[str, object]:
+    """Return a value for each rule that any of the files has."""
+    return {name: value for instance in problem.file_instances for name, value in stated_rules(instance).items()}
+
+
+OWN_DATA = OwnData(split=split, checksums=checksums, parts=tasks_of, parts_name="tasks", stated_params=stated_params)

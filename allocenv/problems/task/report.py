@@ -9,13 +9,20 @@ from allocenv.core.instances.supply import is_supplied
 from allocenv.core.reporting.report import Baselines, Clock, OwnTable, Report
 from allocenv.core.reporting.rows import Column, Row, methods_of
 from allocenv.problems.task.instance import TaskInstance, find_impossible_tasks
-from allocenv.problems.task.instances.files import ASSUMED_HORIZON
-from allocenv.problems.task.instances.room import SAFETY_FACTOR, max_actions, needed_room
+from allocenv.problems.task.instances.files import ASSUMED_HORIZON, stated_rules
+from allocenv.problems.task.instances.room import (
+    MIN_SERVICES_IN_HORIZON,
+    SAFETY_FACTOR,
+    longest_service,
+    max_actions,
+    needed_room,
+)
 from allocenv.problems.task.params import DEFAULT_PRESET, PLAIN
 from allocenv.problems.task.problem import MAX_STEP_LIMIT, TaskAllocation
 from allocenv.problems.task.solvers.registry import DISPATCH_RULES, has_linear_cma
 from allocenv.problems.task.state import EPSILON
 from allocenv.problems.task.teams.bounds import ends_too_late
+from allocenv.utils.notes import Note, Weight
 
 METRIC_LABELS = {
     "value": "value of the finished tasks",
@@ -27,6 +34,7 @@ METRIC_LABELS = {
     "queued": "tasks that had to wait for a slot",
 }
 RAISE_HORIZON = "Raise `horizon` in the file, or with --set horizon=TIME."
+HORIZON_BLIND_METHODS = ("random", "random_teams", "greedy", *DISPATCH_RULES)  # no share of it sways their choices
 
 PLAIN_COLUMNS = (
     Column("tasks undone", "undone", interval=False),
@@ -67,18 +75,18 @@ def outside_training(problem: TaskAllocation, training_params: Mapping[str, Any]
     return "" if preset == problem.preset_name else f"on the preset {preset}, not on {problem.preset_name}"
 
 
-def describe_rules(problem: TaskAllocation, instances: Sequence[TaskInstance]) -> list[str]:
-    """Return a note on the rules under which files are played, with what was assumed. Other instances need none."""
+def describe_rules(problem: TaskAllocation, instances: Sequence[TaskInstance]) -> list[Note]:
+    """Return notes on the rules under which files are played, with what was assumed. Others need none."""
     if not any(instance.is_from_file for instance in instances):
         return []
 
     problem = problem.for_instances(instances)
     if problem.is_plain:
-        note = "Plain rules: a task opens when it arrives, and entities travel along a grid."
+        text = "Plain rules: a task opens when it arrives, and entities travel along a grid."
     else:
         params = problem.params_of(instances[0])
         constants = f"horizon={params.horizon:g}, decay={params.decay:g} and {instances[0].slots} slots"
-        note = f"The rules are those of the paper's preset {problem.preset_name}, with {constants}."
+        text = f"The rules are those of the paper's preset {problem.preset_name}, with {constants}."
 
     counts = Counter(assumption for instance in instances for assumption in instance.assumptions)
     clauses = [
@@ -86,8 +94,22 @@ def describe_rules(problem: TaskAllocation, instances: Sequence[TaskInstance]) -
         for assumption, count in counts.items()
     ]
     if clauses:
-        note += f" Assumed: {'; '.join(clauses)}. A file or --set can state `horizon`, `speed` and `decay`."
-    return [note]
+        text += f" Assumed: {'; '.join(clauses)}. A file or --set can state `horizon`, `speed` and `decay`."
+    return [Note(text, Weight.SETTING), *_override_notes(problem, instances)]
+
+
+def _override_notes(problem: TaskAllocation, instances: Sequence[TaskInstance]) -> list[Note]:
+    """Return a note on each parameter that takes the place of another value in a file."""
+    overridden = {
+        name: value
+        for instance in instances
+        for name, value in stated_rules(instance).items()
+        if name != "preset" and getattr(problem, name) not in (None, value)  # the note on the rules names the preset
+    }
+    return [
+        Note(f"{name}={getattr(problem, name):g} overrides what the files state, such as {value:g}.", Weight.SETTING)
+        for name, value in overridden.items()
+    ]
 
 
 def table(problem: TaskAllocation, instances: Mapping[str, TaskInstance], rows: Sequence[Row]) -> OwnTable:
@@ -99,7 +121,7 @@ def table(problem: TaskAllocation, instances: Mapping[str, TaskInstance], rows: 
 
     cautions = [
         step_limit_caution,
-        horizon_caution or _undone_caution(problem, instances, rows),
+        horizon_caution or _undone_caution(problem, instances, rows) or _declining_caution(problem, instances, rows),
         _slots_caution(rows),
         _fleet_caution(instances.values()),
     ]
@@ -137,8 +159,8 @@ def _with_undone(row: Row, instance: TaskInstance) -> Row:
     return replace(row, metrics={**row.metrics, "undone": instance.n_tasks - row.metrics["done"]})
 
 
-def _as_notes(cautions: Sequence[str]) -> list[str]:
-    return [f"Caution: {caution}" for caution in cautions if caution]
+def _as_notes(cautions: Sequence[str]) -> list[Note]:
+    return [Note(caution, Weight.CAUTION) for caution in cautions if caution]
 
 
 def _step_limit_caution(problem: TaskAllocation, instances: Mapping[str, TaskInstance], rows: Sequence[Row]) -> str:
@@ -182,6 +204,25 @@ def _undone_caution(problem: TaskAllocation, instances: Mapping[str, TaskInstanc
     if not n_cut:
         return ""
     return f"on {n_cut} of {len(instances)} instances, no method did all tasks within the horizon. {RAISE_HORIZON}"
+
+
+def _declining_caution(problem: TaskAllocation, instances: Mapping[str, TaskInstance], rows: Sequence[Row]) -> str:
+    """Return a caution if a method has done fewer tasks than another under a horizon that is short for its tasks."""
+
+    def has_short_horizon(instance: TaskInstance) -> bool:
+        params = problem.params_of(instance)
+        return params.horizon < MIN_SERVICES_IN_HORIZON * longest_service(params, instance) - EPSILON
+
+    labels = [label for label, instance in instances.items() if has_short_horizon(instance)]
+    most_done = {label: max(row.metrics["done"] for row in rows if row.instance == label) for label in labels}
+    behind = [row for row in rows if row.metrics["done"] < most_done.get(row.instance, 0)]
+    methods = [method for method in methods_of(behind) if method not in HORIZON_BLIND_METHODS]
+    if not methods:
+        return ""
+    return (
+        f"{', '.join(methods)} left tasks undone that another method did. Agents and patient heuristics may decline a "
+        f"task that takes more than a tenth of the horizon, as some do here. {RAISE_HORIZON}"
+    )
 
 
 def _slots_caution(rows: Sequence[Row]) -> str:

@@ -4,13 +4,15 @@ The axis counts decisions, and the agent of these tests takes two steps for each
 """
 
 import pytest
+from stable_baselines3.common.callbacks import BaseCallback
+from stable_baselines3.common.logger import HParam
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 from tensorboard.plugins.hparams.plugin_data_pb2 import HParamsPluginData
 from tensorboard.summary.writer import event_file_writer
 
 from allocenv.agents.sb3.algorithms import PPOAgent
 from allocenv.agents.training.baselines import BaselineResults
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, Hooks, Scoring, train
 from allocenv.agents.training.tensorboard import PICTURE_TAG, TensorBoardWriter, read_scalars
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 
@@ -56,7 +58,12 @@ def late_baselines(n_polls):
 @pytest.mark.slow
 def test_a_run_logs_returns_losses_and_speed_and_shares_a_chart_with_its_baselines(tiny, tmp_path):
     config = tiny(total_steps=64, eval_every=16)
-    train(config, tmp_path, progress=False, evaluate_fn=constant_objective, baselines={"greedy": {"objective": 0.5}})
+    train(
+        config,
+        tmp_path,
+        scoring=Scoring(evaluate_fn=constant_objective, baselines=BaselineResults({"greedy": {"objective": 0.5}})),
+        display=QUIET,
+    )
 
     events = read_events(tmp_path)
     tags = set(events.Tags()["scalars"])
@@ -72,7 +79,12 @@ def test_a_run_logs_returns_losses_and_speed_and_shares_a_chart_with_its_baselin
 def test_the_score_is_the_first_chart_on_the_page(tiny, tmp_path):
     metrics = {"cost": 1.0, "objective": 0.25, "return": 2.0}
     config = tiny(total_steps=16)
-    train(config, tmp_path, progress=False, evaluate_fn=lambda policy: metrics, baselines=late_baselines(0))
+    train(
+        config,
+        tmp_path,
+        scoring=Scoring(evaluate_fn=lambda policy: metrics, baselines=late_baselines(0)),
+        display=QUIET,
+    )
 
     tags = read_events(tmp_path).Tags()
 
@@ -82,7 +94,7 @@ def test_the_score_is_the_first_chart_on_the_page(tiny, tmp_path):
 
 def test_a_finished_run_shows_its_hyperparameters_beside_its_score(tiny, tmp_path):
     config = tiny(total_steps=16, learning_rate=0.5)
-    train(config, tmp_path, progress=False, evaluate_fn=constant_objective, baselines=late_baselines(5))
+    train(config, tmp_path, scoring=Scoring(evaluate_fn=constant_objective, baselines=late_baselines(5)), display=QUIET)
 
     events = read_events(tmp_path)
     hparams, metric_tags = hparams_row(events)
@@ -95,7 +107,7 @@ def test_a_finished_run_shows_its_hyperparameters_beside_its_score(tiny, tmp_pat
 
 
 def test_a_run_without_evaluations_shows_the_metrics_of_its_training_episodes(tiny, tmp_path):
-    train(tiny(total_steps=16), tmp_path, progress=False)
+    train(tiny(total_steps=16), tmp_path, display=QUIET)
 
     events = read_events(tmp_path)
     _, metric_tags = hparams_row(events)
@@ -115,11 +127,11 @@ def test_events_after_the_last_checkpoint_are_dropped_on_resume(tiny, tmp_path, 
 
     monkeypatch.setattr(PPOAgent, "run_iteration", crash_at_step_64)
     with pytest.raises(RuntimeError):
-        train(config, tmp_path, progress=False, evaluate_fn=constant_objective)
+        train(config, tmp_path, scoring=Scoring(evaluate_fn=constant_objective), display=QUIET)
     assert steps(read_events(tmp_path), "train/vm/loss") == [8, 16, 24]
 
     monkeypatch.setattr(PPOAgent, "run_iteration", run_iteration)
-    train(config, tmp_path, progress=False, evaluate_fn=constant_objective)
+    train(config, tmp_path, scoring=Scoring(evaluate_fn=constant_objective), display=QUIET)
 
     events = read_events(tmp_path)
     assert steps(events, "train/vm/loss") == [8, 16, 24, 32, 40]
@@ -152,7 +164,12 @@ def test_new_baselines_replace_all_old_lines(tmp_path):
 def test_every_evaluation_gets_one_score_even_if_the_baselines_are_late_and_the_run_is_resumed(tiny, tmp_path):
     for total_steps in (32, 64):
         config = tiny(total_steps=total_steps, eval_every=16)
-        train(config, tmp_path, progress=False, evaluate_fn=constant_objective, baselines=late_baselines(2))
+        train(
+            config,
+            tmp_path,
+            scoring=Scoring(evaluate_fn=constant_objective, baselines=late_baselines(2)),
+            display=QUIET,
+        )
 
     assert points(read_events(tmp_path), "eval/vm/score") == [(step, 0.5) for step in (0, 8, 16, 24, 32)]
 
@@ -161,7 +178,12 @@ def test_an_evaluation_with_invalid_episodes_has_no_score(tiny, tmp_path):
     results = iter([{"objective": 0.0, "return": 0.0, "invalid": 0.5}, {"objective": 0.25}])
     config = tiny(total_steps=16)
 
-    train(config, tmp_path, progress=False, evaluate_fn=lambda policy: next(results), baselines=late_baselines(0))
+    train(
+        config,
+        tmp_path,
+        scoring=Scoring(evaluate_fn=lambda policy: next(results), baselines=late_baselines(0)),
+        display=QUIET,
+    )
 
     assert points(read_events(tmp_path), "eval/vm/score") == [(8, 0.5)]
 
@@ -184,3 +206,18 @@ def test_a_very_low_score_does_not_squeeze_the_chart(tmp_path):
     writer.close()
 
     assert [event.value for event in read_scalars(tmp_path, "eval/voting/score")] == [-1.0, -0.5, 1.25]
+
+
+def test_the_settings_of_a_callback_join_ours(tiny, tmp_path):
+    class RecordJob(BaseCallback):
+        def _on_training_start(self):
+            self.logger.record("hparams", HParam({"job": 7}, {"eval/score": 0.0}), exclude="stdout")
+
+        def _on_step(self):
+            return True
+
+    train(tiny(total_steps=16), tmp_path, hooks=Hooks(callback=RecordJob()), display=QUIET)
+
+    hparams, _ = hparams_row(read_events(tmp_path))
+
+    assert {"job", "train.learning_rate"} <= set(hparams)

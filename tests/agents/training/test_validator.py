@@ -9,7 +9,7 @@ import torch
 
 from allocenv.agents.files.checkpoint import read_checkpoint
 from allocenv.agents.training import validator
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, Hooks, Scoring, train
 from allocenv.agents.training.tensorboard import read_scalars
 from allocenv.agents.training.validation import Validation
 from allocenv.agents.two_stage.agent import TwoStageAgent
@@ -36,8 +36,14 @@ def every_validation_is_slow(monkeypatch):
     monkeypatch.setattr(validator, "SLOW_SHARE", -1.0)
 
 
-def train_with_validation(config, folder, processes=2, **options):
-    return train(config, folder, progress=False, evaluate_fn=Validation.of(config), processes=processes, **options)
+def train_with_validation(config, folder, processes=2, iteration_callback=None):
+    return train(
+        config,
+        folder,
+        scoring=Scoring(evaluate_fn=Validation.of(config), processes=processes),
+        display=QUIET,
+        hooks=Hooks(iteration_callback=iteration_callback),
+    )
 
 
 def evaluations_of(run):
@@ -86,7 +92,7 @@ def test_a_users_function_keeps_its_effects(tiny, tmp_path):
         policies.append(policy)
         return make_evaluator(config)(policy)
 
-    train(config, tmp_path, progress=False, evaluate_fn=evaluate, processes=2)
+    train(config, tmp_path, scoring=Scoring(evaluate_fn=evaluate, processes=2), display=QUIET)
 
     assert len(policies) == 7
 

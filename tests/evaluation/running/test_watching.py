@@ -189,3 +189,14 @@ def test_a_notebook_shows_the_animation_with_its_caption():
 
     assert 'src="data:image/gif;base64,R0lGODlh"' in animation._repr_html_()
     assert "&lt;mine&gt; wins" in animation._repr_html_()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("order", [1, -1])
+def test_the_best_of_several_agents_is_shown(order):
+    def stop_at_once(observation):
+        return int(np.flatnonzero(observation["action_mask"])[-1])
+
+    agents = dict([("idle", stop_at_once), ("busy", "look_ahead")][::order])
+
+    assert allocenv.watch("vm", agents, progress=False, n_pms=8, max_moves=3).caption.startswith("busy ")

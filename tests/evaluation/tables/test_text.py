@@ -8,12 +8,12 @@ import pytest
 
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.core.reporting.rows import Column, Row
-from allocenv.evaluation.analysis.result_data import BACKGROUND
 from allocenv.evaluation.analysis.summary import PERCENT, choose_reference, summarize
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.latex import latex_table
 from allocenv.evaluation.tables.text import footnotes, markdown_table, print_table
 from allocenv.utils.display.console import printed_text
+from allocenv.utils.notes import Note, Weight
 
 
 def row(method, instance, objective, **fields):
@@ -148,7 +148,9 @@ def test_the_default_reference_is_valid_and_no_oracle():
 
     assert choose_reference(results) == "honest"
     assert choose_reference(results, "slow") == "slow"
-    with pytest.raises(ValueError, match="`reference`: expected one of oracle_x, cheat, honest, slow, got 'other'"):
+    with pytest.raises(
+        ValueError, match="`reference`: expected one of oracle_x, cheat, honest, slow, heuristic, got 'other'"
+    ):
         choose_reference(results, "other")
 
 
@@ -253,11 +255,16 @@ def test_equal_methods_rarely_get_a_verdict(n_instances, n_seeds, n_runs):
 @pytest.mark.parametrize(
     ("checkpoint", "name", "note", "warnings"),
     [
-        (CheckpointInfo(True, 2000, 4096, 4000), "mine", "the best checkpoint of mine (step 2,000)", []),
+        (
+            CheckpointInfo(True, 2000, 4096, 4000),
+            "mine (step 2,000 of 4,096)",
+            "the best checkpoint of mine (step 2,000)",
+            [],
+        ),
         (CheckpointInfo(False, 4096, 4096, 4000), "mine", "the last checkpoint of mine (step 4,096)", []),
         (
             CheckpointInfo(False, 1000, 2000, 4000),
-            "mine (unfinished)",
+            "mine (step 1,000 of 2,000, unfinished)",
             "a checkpoint of mine (step 1,000)",
             ["unfinished, at step 2,000 of 4,000"],
         ),
@@ -360,7 +367,9 @@ def test_the_mean_bound_is_printed_only_if_every_instance_has_one():
     with_all_bounds = replace(RESULTS, bounds={"i": 0.2, "j": 0.1})
     with_one_bound = replace(RESULTS, bounds={"i": 0.2})
 
-    assert footnotes(with_all_bounds) == ["Bound: no method can have a mean objective below 0.1500."]
+    assert footnotes(with_all_bounds) == [
+        Note("Bound: no method can have a mean objective below 0.1500.", Weight.DETAIL)
+    ]
     assert footnotes(with_one_bound) == []
 
 
@@ -389,8 +398,9 @@ def test_a_rule_that_its_limit_has_stopped_is_marked_but_a_search_is_not():
 
 
 def test_the_terminal_has_only_the_legend_and_the_setting():
-    details = {"notes": ["Read this."], BACKGROUND: ["A detail."], "reused": ["greedy"]}
-    results = replace(SCORED, details=details, checkpoints={"mine": (CheckpointInfo(True, 9, 9, 9),)})
+    notes = (Note("Read this.", Weight.SETTING), Note("A detail.", Weight.DETAIL))
+    details = {"reused": ["greedy"]}
+    results = replace(SCORED, notes=notes, details=details, checkpoints={"mine": (CheckpointInfo(True, 9, 9, 9),)})
 
     assert str(results).endswith("\n\n± is the 95% confidence interval. * Not significant. Read this.")
     assert all(note in details_of(results) for note in ("Score: 0 is greedy", "Read this.", "A detail."))
@@ -398,7 +408,7 @@ def test_the_terminal_has_only_the_legend_and_the_setting():
 
 
 def test_the_terminal_has_every_caution_and_every_warning():
-    cautions = [f"Caution: number {number}." for number in range(6)]
-    results = replace(SCORED, details={"notes": cautions}, warnings={"mine": "READS THE FUTURE"})
+    cautions = tuple(Note(f"number {number}.", Weight.CAUTION) for number in range(6))
+    results = replace(SCORED, notes=cautions, warnings={"mine": "READS THE FUTURE"})
 
-    assert all(text in str(results) for text in [*cautions, "Warning: mine: reads the future"])
+    assert all(text in str(results) for text in [*map(str, cautions), "Warning: mine: reads the future"])

@@ -14,10 +14,10 @@ from allocenv.problems.budget.instances.pool import CORRECT, N_LENGTHS, N_STAGES
 from allocenv.problems.budget.reward import GRPO_GROUP
 from allocenv.utils.display.log import warn_once
 from allocenv.utils.display.spelling import did_you_mean
-from allocenv.utils.errors import InputError
 from allocenv.utils.files.io import FileVersion, missing_file
 from allocenv.utils.files.paths import data_file
 from allocenv.utils.hashing import checksum
+from allocenv.utils.notes import Note
 
 if TYPE_CHECKING:  # a reader is imported only when a file is read
     from allocenv.problems.budget.readers.history import RolloutHistory
@@ -43,7 +43,7 @@ class SimulatedLog(NamedTuple):
     passes: float  # the log's rollouts, as passes over its prompts with groups of 8
     logged_mixed: float  # the share of its groups that have both outcomes
     simulated_mixed: float  # the expected share, if the same groups were sampled from the pool
-    seems_filtered: bool
+    notes: tuple[Note, ...]  # those of its reader
 
 
 def load_pools(source: str | os.PathLike[str], columns: str | None = None) -> dict[str, Pool]:
@@ -69,22 +69,17 @@ def load_log(name: str, columns: str | None = None) -> SimulatedLog:
 
 @lru_cache(maxsize=4)  # a training builds its problem many times
 def _simulate_log(version: FileVersion, columns: str | None) -> SimulatedLog:
-    from allocenv.problems.budget.readers.history import read_history
+    from allocenv.problems.budget.readers.history import read_log
 
-    history = read_history(version.path, columns)
-    for note in history.notes:
-        warn_once(note)
-
-    if np.median(np.bincount(history.prompt, history.rollouts)) < 2:
-        reason = "which cannot show how often a group has both correct and wrong rollouts"
-        advice = "Log every rollout of a group, under the same prompt id"
-        raise InputError.saying(str(version.path), f"most prompts have a single rollout, {reason}. {advice}")
+    history = read_log(version.path, columns)
+    for note in history.notes:  # an environment or a training has no table below which they could stand
+        warn_once(str(note))
 
     source = _source_numbers(history.sources)
     prompts = _outcomes_by_prompt(history)
     pool = Pool(draw_rates(prompts, source, history.identities), _lengths(history), source, _keys_of_log(history))
     passes = float(history.rollouts.sum()) / (GRPO_GROUP * pool.n_prompts)
-    return SimulatedLog(pool, passes, *mixed_shares(prompts, pool.rates), history.seems_filtered)
+    return SimulatedLog(pool, passes, *mixed_shares(prompts, pool.rates), history.notes)
 
 
 def _pool_of_published_run(history: "RolloutHistory") -> Pool:

@@ -25,14 +25,16 @@ from pathlib import Path
 
 from allocenv.problems.vm.cluster.cluster import INT_MAX, VM, Cluster, Group, Overcommit
 from allocenv.problems.vm.cluster.placement_rules import PlacementRule, on_one_machine, only_on
-from allocenv.problems.vm.cluster.text import resolve_machine_names
+from allocenv.problems.vm.cluster.text import count_of, resolve_machine_names
 from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.hosts import Host, build_from_hosts
 from allocenv.problems.vm.readers.overcommit import migration_cost
 from allocenv.problems.vm.readers.parsing import read_json
 from allocenv.problems.vm.readers.pinning import CONTAINER, ignored_pin_reasons
+from allocenv.utils.display.spelling import short_list
 from allocenv.utils.errors import InputError
+from allocenv.utils.notes import Note, Weight
 
 RESOURCES_FILE = "resources.json"
 RULES_FILE = "rules.json"
@@ -98,7 +100,7 @@ def read_proxmox(
     groups, hard_rules = _placement_rules(guests, vms, ha_rules or _HaRules(), nodes, available_nodes)
     hosts, placeholder_vms = _parse_nodes(nodes, guests)
     cluster = build_from_hosts(str(path), hosts, vms + placeholder_vms, groups, loads, overcommit, drain)
-    notes = _notes(resources, n_stopped=len(all_guests) - len(guests))
+    notes = [*_offline_notes(resources, nodes), *_notes(resources, n_stopped=len(all_guests) - len(guests))]
     return replace(cluster, notes=(*notes, *cluster.notes), hard_rules=tuple(hard_rules))
 
 
@@ -124,7 +126,21 @@ def _cpu_usage(resource: Field) -> float | None:
     return None if usage is None else usage.real(0, MAX_CPU_USAGE)
 
 
-def _notes(resources: Sequence[Field], n_stopped: int) -> list[str]:
+def _offline_notes(resources: Sequence[Field], online_nodes: Collection[str]) -> list[Note]:
+    """Return a note on the nodes that are offline or not listed, which are left out together with their guests."""
+    guest_nodes = [guest.name("node") for guest in _of_type(resources, *HA_PREFIXES)]
+    all_nodes = dict.fromkeys([*(node.name("node") for node in _of_type(resources, "node")), *guest_nodes])
+    offline_nodes = [name for name in all_nodes if name not in online_nodes]
+    if not offline_nodes:
+        return []
+
+    guests = count_of(sum(name not in online_nodes for name in guest_nodes), "guest")
+    return [
+        Note(f"Nodes that are not online ({short_list(offline_nodes)}) are left out, with {guests}.", Weight.SETTING)
+    ]
+
+
+def _notes(resources: Sequence[Field], n_stopped: int) -> list[Note]:
     local_storages = set()
     for storage in _of_type(resources, "storage"):
         if not storage.count("shared") and re.search("images|rootdir", storage.text("content")):
@@ -133,9 +149,10 @@ def _notes(resources: Sequence[Field], n_stopped: int) -> list[str]:
     notes = []
     if local_storages:
         names = ", ".join(sorted(local_storages)[:5])
-        notes.append(f"Disks on storage that is not shared ({names}) are copied on migration.")
+        notes.append(Note(f"Disks on storage that is not shared ({names}) are copied on migration.", Weight.DETAIL))
     if n_stopped:
-        notes.append(f"Stopped guests and templates ({n_stopped}) are not planned for: their nodes still hold them.")
+        text = f"Stopped guests and templates ({n_stopped}) are not planned for: their nodes still hold them."
+        notes.append(Note(text, Weight.DETAIL))
     return notes
 
 

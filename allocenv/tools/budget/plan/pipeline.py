@@ -7,7 +7,7 @@ from pathlib import Path
 
 from rich.console import Console
 
-from allocenv.problems.budget.readers.history import RolloutHistory, read_history
+from allocenv.problems.budget.readers.history import RolloutHistory, read_log
 from allocenv.tools.budget.allocator.allocator import DEFAULT_MIN_SHARE, VALUE_PER_TOKEN
 from allocenv.tools.budget.plan import report
 from allocenv.tools.budget.plan.files import plan_to_csv, plan_to_json
@@ -42,7 +42,7 @@ class BudgetPlan:
         Args:
             console: the `rich` console to print to.
         """
-        print_lines(console, report.reading_notes(self.history))
+        print_lines(console, self.history.notes)
 
         title = report.summary_title(self.source.name, self.history, self.options)
         console.print(report.summary_table(self.planned, title))
@@ -80,7 +80,7 @@ def plan_budget(
         PLAN_FILES.validate_folder(Path(out))
 
     on_progress(f"reading {source}")
-    history = read_history(source, columns)
+    history = read_log(source, columns)
     on_progress(f"learning from {len(history.prompt):,} visits")
     planned = make_plan(history, options)
 
@@ -93,7 +93,7 @@ def _write_files(log: Path, history: RolloutHistory, options: PlanOptions, plan:
     settings = {
         "history": str(log),
         "rewards": report.describe_rewards(history),
-        "notes": report.reading_notes(history),
+        "notes": list(map(str, history.notes)),
         **asdict(options),
     }
     contents: dict[Path, str | bytes] = {

@@ -9,8 +9,10 @@ from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.tools.vm.check.replay import check_plan
 from allocenv.tools.vm.output.export import export_commands
 from allocenv.tools.vm.plan.document import Move, Plan
-from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 from allocenv.utils.errors import InputError
+from allocenv.utils.notes import Weight, with_weight
+from tests.support.notes import words
 from tests.support.troubled_clusters import GIB, write_json
 
 SECONDS = 0.2
@@ -71,7 +73,9 @@ def guest_id(vm_id):
 
 def plan_emptying(path, seconds=SECONDS):
     """Return a plan that empties nodes. The guests have similar names, so they would count as replicas by default."""
-    return plan_snapshot(read_cluster(path, allow=["replicas-together"]), "empty", seconds=seconds).document
+    return plan_snapshot(
+        read_cluster(path, allow=["replicas-together"]), PlanRequest("empty"), seconds=seconds
+    ).document
 
 
 # Nodes and guests
@@ -93,7 +97,7 @@ def test_nodes_keep_headroom_and_stopped_guests_are_left_out(resources_file):
     assert vcpus == 16_000
     assert memory == int(0.95 * 64 * 1024)
     assert cpu_load == 0.8 * 16_000
-    assert "Stopped guests and templates (1) are not planned for" in cluster.notes[0]
+    assert "Stopped guests and templates (1) are not planned for" in words(cluster.notes)
 
 
 def test_a_node_is_emptied_and_the_script_names_both_source_and_target(resources_file):
@@ -140,13 +144,13 @@ def folder_with_container(tmp_path):
 
 
 def test_local_storage_is_noted(folder_with_container):
-    assert "storage that is not shared (lvm)" in read_cluster(folder_with_container).notes[0]
+    assert "storage that is not shared (lvm)" in read_cluster(folder_with_container).notes[0].text
 
 
 def test_a_container_leaves_a_drained_node_only_if_it_may_restart(folder_with_container):
     def drain(**options):
         cluster = read_cluster(folder_with_container, **options)
-        return plan_snapshot(cluster, seconds=SECONDS, drain_pms=["pve1"]).document
+        return plan_snapshot(cluster, PlanRequest(drain_pms=["pve1"]), seconds=SECONDS).document
 
     assert drain().drain == {"pve1": {"lxc/200 (vm-200)": "can only migrate by a restart (containers)"}}
     assert drain(allow=["offline"]).emptied == ("pve1",)
@@ -182,7 +186,7 @@ def test_a_half_finished_plan_is_checked_with_the_ratio_that_it_was_made_with(tm
     """The ratio is that of the fullest node before the first move."""
     resources = overcommitted_resources([6, 2, 2])
     write_lists(tmp_path, resources=resources)
-    plan = plan_snapshot(read_cluster(tmp_path), "empty", seconds=SECONDS).document
+    plan = plan_snapshot(read_cluster(tmp_path), PlanRequest("empty"), seconds=SECONDS).document
     assert plan.overcommit == {"the cluster": 1.5}
 
     first_move, _ = plan.moves
@@ -203,8 +207,8 @@ def test_the_ratio_rises_so_that_an_evenly_overcommitted_cluster_can_drain_a_nod
     cluster = read_cluster(tmp_path, drain=["pve1"])
 
     assert cluster.overcommit == {"the cluster": 2.5}
-    assert "and urgent moves (see --overcommit): 2.5" in cluster.notes[0]
-    assert len(plan_snapshot(cluster, drain_pms=["pve1"], seconds=SECONDS).document.moves) == 6
+    assert "and urgent moves (see --overcommit): 2.5" in cluster.notes[0].text
+    assert len(plan_snapshot(cluster, PlanRequest(drain_pms=["pve1"]), seconds=SECONDS).document.moves) == 6
 
 
 # High availability
@@ -255,7 +259,7 @@ def targets_when_draining(folder, **ha_lists):
     write_lists(folder, cluster=[node("pve1"), node("pve2"), node("pve3"), *guests], **ha_lists)
 
     cluster = read_cluster(folder / "cluster.json", drain=["pve1"])
-    plan = plan_snapshot(cluster, seconds=0.5, drain_pms=["pve1"]).document
+    plan = plan_snapshot(cluster, PlanRequest(drain_pms=["pve1"]), seconds=0.5).document
     return {guest_id(move.vm): move.to_pm for move in plan.moves}
 
 
@@ -294,3 +298,16 @@ def test_the_script_stops_after_a_wave_in_which_a_migration_failed(tmp_path, exi
     assert process.returncode == 1
     assert "STOPPED" in process.stderr
     assert sorted((tmp_path / "log").read_text().split()) == ["/nodes/a/qemu/100/migrate", "/nodes/a/qemu/101/migrate"]
+
+
+def test_an_offline_node_is_named_with_its_guests(tmp_path):
+    absent = [
+        {"id": "node/west", "type": "node", "node": "west", "status": "offline"},
+        guest(9, "west", status="unknown"),
+    ]
+    write_lists(tmp_path, resources=[node("a"), node("b"), guest(1, "a"), *absent])
+
+    (note,) = with_weight(read_cluster(tmp_path).notes, Weight.SETTING)
+
+    assert "(west)" in note.text
+    assert "1 guest" in note.text

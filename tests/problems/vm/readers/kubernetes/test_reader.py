@@ -17,6 +17,7 @@ from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
 from tests.support.kubernetes_clusters import random_cluster
+from tests.support.notes import words
 from tests.support.paths import DATA
 
 SAMPLE = DATA / "vm" / "kubernetes.json"
@@ -84,7 +85,7 @@ def test_nothing_that_matters_is_left_out_of_large_files(seed: int, monkeypatch:
         )  # the plain parser follows
         assert values(read_kubernetes(Path("x"), text.encode())) == found
     everything = dump.read_json
-    monkeypatch.setattr(dump, "read_json", lambda path, content, schema: everything(path, content))
+    monkeypatch.setattr(dump, "read_json", lambda path, content, schema, **options: everything(path, content))
     monkeypatch.setattr(dump, "parse_elements", lambda raw_list, schema: raw_list.elements())
     assert values(read_kubernetes(Path("x"), text)) == found
 
@@ -395,8 +396,8 @@ def test_nodes_and_pods_that_come_or_go_while_they_are_listed_do_not_matter() ->
     assert cluster.active.tolist() == [True, False]
     assert cluster.capacity[:, 0].tolist() == [8000, 16384, 10]
     assert cluster.pin_reasons["d/r"] == "run on a node that is not ready"
-    assert any(note.startswith("1 of 3 pods are left out") and "(gone)" in note for note in cluster.notes)
-    assert "Nodes without allocatable cpu and memory neither receive nor give up pods: new." in cluster.notes
+    assert any(note.text.startswith("1 of 3 pods are left out") and "(gone)" in note.text for note in cluster.notes)
+    assert "Nodes without allocatable cpu and memory neither receive nor give up pods: new." in words(cluster.notes)
     assert not read(new).active.any()
 
 
@@ -417,3 +418,12 @@ def test_what_differs_between_copies_of_a_template_is_not_mixed_up() -> None:
     assert [cluster.pm_ids[pm] for pm in cluster.bin_of] == ["a", "a", "b"]
     assert cluster.shape_demand[cluster.shape_of, 0].tolist() == [1000, 3000, 1000]
     assert cluster.capacity[0].tolist() == [8000, 7000]  # the pod that ends holds its room
+
+
+@pytest.mark.parametrize("indent", [None, 4])
+def test_a_dump_in_one_file_is_refused_with_a_command_that_works(indent, tmp_path):
+    documents = [json.dumps({"kind": kind, "items": []}, indent=indent) for kind in ("NodeList", "PodList")]
+    (tmp_path / "all.txt").write_text("\n".join([*documents, "==== START logs ===="]))
+
+    with pytest.raises(InputError, match="--output-directory"):
+        read_kubernetes(tmp_path / "all.txt")
