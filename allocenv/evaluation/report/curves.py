@@ -121,9 +121,8 @@ def learning_curves(runs: Sequence[StoredRun]) -> list[CurveGroup]:
         originals.setdefault((run.config.name, run.training, run.last_weights or run.folder), run)
 
     runs_by_set = defaultdict(list)
-    for run in sorted(
-        originals.values(), key=lambda run: run.config.problem not in REGISTRY
-    ):  # a control before its variants
+    controls_first = sorted(originals.values(), key=lambda run: run.config.problem not in REGISTRY)
+    for run in controls_first:
         runs_by_set[run.validation_set].append(run)
 
     run_sets = sorted(runs_by_set.values(), key=lambda run_set: usual_order(run_set[0].config.problem))

@@ -121,9 +121,8 @@ class EvaluationJob:
         """Return the checkpoint of each training run, for those of these methods that come from run folders."""
         checkpoints = {}
         for name, runs in self.agents.items():
-            if infos := tuple(
-                replace(run.checkpoint, start_row=self._start_row(run)) for run in runs if run.checkpoint
-            ):
+            infos = tuple(replace(run.checkpoint, start_row=self._start_row(run)) for run in runs if run.checkpoint)
+            if infos:
                 checkpoints[name] = infos
                 checkpoints |= {row: infos for row in self.search_rows(name) if row in method_names}
         return checkpoints

@@ -8,7 +8,7 @@ import allocenv
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.preassign.observation import AMOUNTS, NO_TASK, RawObservation
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, train
 from allocenv.core.batch import Batch
 from allocenv.problems.registry import make_problem
 from allocenv.problems.task.solvers.rounds import observe_rounds
@@ -50,10 +50,10 @@ def tiny_run(name):
 
 
 def test_a_resumed_run_ends_with_the_same_weights(name, tmp_path):
-    train(RunConfig.load(tiny_run(name)), tmp_path / "whole", progress=False)
-    train(RunConfig.load(tiny_run(name), {"train.total_steps": 8}), tmp_path / "resumed", progress=False)
+    train(RunConfig.load(tiny_run(name)), tmp_path / "whole", display=QUIET)
+    train(RunConfig.load(tiny_run(name), {"train.total_steps": 8}), tmp_path / "resumed", display=QUIET)
     halfway = TrainedAgent.from_run(tmp_path / "resumed", "last").weights
-    result = train(RunConfig.load(tiny_run(name)), tmp_path / "resumed", progress=False)
+    result = train(RunConfig.load(tiny_run(name)), tmp_path / "resumed", display=QUIET)
 
     whole = TrainedAgent.from_run(tmp_path / "whole", "last").weights
     resumed = TrainedAgent.from_run(tmp_path / "resumed", "last").weights
@@ -71,7 +71,7 @@ def test_a_resumed_run_ends_with_the_same_weights(name, tmp_path):
 )
 def test_problems_without_rounds_are_refused(name, changes, message, tmp_path):
     with pytest.raises(ConfigError, match=message):
-        train(RunConfig.load(tiny_run(name) | changes), tmp_path, progress=False)
+        train(RunConfig.load(tiny_run(name) | changes), tmp_path, display=QUIET)
 
 
 # Acting

@@ -18,7 +18,7 @@ from allocenv.agents.preassign.reinforce.learner import Learner
 from allocenv.agents.preassign.reinforce.network import ReinforceNetwork
 from allocenv.agents.preassign.reinforce.stages import assign_candidates, select_teams
 from allocenv.agents.preassign.reinforce.waiting import N_PRICE_TERMS, perturbation_basis, price_step
-from allocenv.agents.training.loop import train
+from allocenv.agents.training.loop import QUIET, train
 from allocenv.core.batch import Batch
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.problems.registry import make_problem
@@ -253,13 +253,13 @@ def test_it_goes_on_training_where_no_team_can_be_formed():
 
 def test_an_odd_number_of_environments_is_refused(tmp_path):
     with pytest.raises(ConfigError, match=r"train\.n_envs: found 3, expected an even number"):
-        train(RunConfig.load("task/preassign", {"train.n_envs": 3}), tmp_path, progress=False)
+        train(RunConfig.load("task/preassign", {"train.n_envs": 3}), tmp_path, display=QUIET)
 
 
 @pytest.mark.slow
 def test_it_reaches_the_optimum_of_almighty(tmp_path):
     config = RunConfig.load("task/preassign_almighty")
-    train(config, tmp_path, progress=False)
+    train(config, tmp_path, display=QUIET)
     problem = config.make_problem()
 
     policy = TrainedAgent.from_run(tmp_path, "last").build().policy()

@@ -55,9 +55,8 @@ def name_questions(questions: Sequence[QuestionFields]) -> tuple[list[str], list
 
     n_ambiguous = sum(count for count in name_counts.values() if count > 1)
     columns = " and ".join(sorted(used_columns))
-    return ids, [
-        Note(f"{n_ambiguous:,} prompts share their text or id, and are told apart by {columns}.", Weight.DETAIL)
-    ]
+    text = f"{n_ambiguous:,} prompts share their text or id, and are told apart by {columns}."
+    return ids, [Note(text, Weight.DETAIL)]
 
 
 def merged_group_notes(group_sizes: Sequence[int]) -> list[Note]:

@@ -90,7 +90,7 @@ def test_no_plan_improves_the_savings_by_more_than_the_summary_allows() -> None:
 def test_the_bound_of_balance_is_a_standard_deviation():
     pms = [PM(name, ({"cpu": 8000},)) for name in "abc"]
     vms = [VM(f"vm{index}", "a", (0,), {"cpu": 1000}) for index in range(8)]
-    planned = plan_snapshot(build_cluster("x", pms, vms), "balance", max_moves=1, seconds=0.05)
+    planned = plan_snapshot(build_cluster("x", pms, vms), PlanRequest("balance", max_moves=1), seconds=0.05)
 
     bounded = planned._replace(result=PlanResult(Solution(np.zeros((0, 2)), 1.0), start=1.0, bound=0.1239**2))
 

@@ -213,7 +213,12 @@ def test_the_first_attempt_gets_the_whole_time_and_is_the_only_one_if_no_other_v
         return PENDING_SOLVERS[name]._replace(solver=solve)
 
     solvers = {name: recorded(name) for name in ("ejection", "room")}
-    plan = plan_snapshot(build_cluster("x", MACHINES, VMS), drain_pms=["b"], seconds=1000.0, solvers=solvers).document
+    plan = plan_snapshot(
+        build_cluster("x", MACHINES, VMS),
+        PlanRequest(drain_pms=["b"]),
+        seconds=1000.0,
+        search=PortfolioSearch(solvers=solvers),
+    ).document
 
     assert list(plan.drained) == ["b"]
     ((name, seconds),) = calls
@@ -225,7 +230,7 @@ def test_vms_that_fit_leave_however_short_the_time_is():
     cluster = build_cluster("x", [pm(name, 8) for name in "abc"], [vm(f"vm{index}", "a", 1) for index in range(8)])
 
     with clock.counted():
-        planned = plan_snapshot(cluster, drain_pms=["a"], seconds=0.0008)
+        planned = plan_snapshot(cluster, PlanRequest(drain_pms=["a"]), seconds=0.0008)
 
     assert sorted(move.to_pm for move in planned.document.moves) == list("bbbbcccc")
     assert not planned.result.out_of_time
