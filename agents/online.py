@@ -5,7 +5,7 @@ Training lets one set of weights go through many episodes. An evaluation starts 
 """
 
 from dataclasses import asdict, dataclass
-from typing import Annotated, Any
+from typing import Annotated, Any, ClassVar
 
 import numpy as np
 import torch
@@ -69,7 +69,7 @@ class PageValueParams:
 class OnlineAgent(Trainable):
     """The problem's `OnlineLearner` that the config names as its agent. One iteration is one episode."""
 
-    Params = OnlineParams
+    Params: ClassVar[type[Any]] = OnlineParams
     unused_settings = (
         "n_envs",
         "learning_rate",
