@@ -10,7 +10,7 @@ import numpy as np
 
 from allocenv.core.solving import clock
 from allocenv.jit import kernel
-from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster, Move
 from allocenv.problems.vm.model import NO_VARIANT
 from allocenv.problems.vm.reward.objective import CompiledObjective
 from allocenv.problems.vm.solvers.layout import BIN, SHAPE, Layout, build_layout
@@ -39,7 +39,7 @@ def improve_in_sweeps(
     """
     layout = build_layout(cluster, weights)
 
-    moves = []
+    moves: list[Move] = []
     for _ in range(MAX_SWEEPS):
         n_moves_before = len(moves)
         for vm in vms:
