@@ -26,3 +26,12 @@ def test_a_title_keeps_the_one_that_a_figure_already_has() -> None:
     name_figure(figure, "two_stage")
 
     assert figure.get_suptitle() == "two_stage\nThree shelves"
+
+
+def test_a_long_title_is_not_cut_off() -> None:
+    figure = Figure(layout="constrained")
+    figure.suptitle("A description of the devices that is far too long for one line. " * 2, fontsize=9)
+
+    name_figure(figure, "Synthetic data")
+
+    assert to_pixels(figure)[:, [0, 1, 2, -3, -2, -1]].min() == 255
