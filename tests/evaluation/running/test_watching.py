@@ -199,4 +199,4 @@ def test_the_best_of_several_agents_is_shown(order):
 
     agents = dict([("idle", stop_at_once), ("busy", "look_ahead")][::order])
 
-    assert allocenv.watch("vm", agents, progress=False, n_pms=8, max_moves=3).caption.startswith("busy ")
+    assert "for busy (your agent)" in allocenv.watch("vm", agents, progress=False, n_pms=8, max_moves=3).caption
