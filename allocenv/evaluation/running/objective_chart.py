@@ -10,7 +10,7 @@ from allocenv.core import Array
 from allocenv.core.reporting.charts import DARK, add_panel
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.display.escaping import chart_text
-from allocenv.utils.display.plotting import DPI, to_pixels
+from allocenv.utils.display.plotting import DPI, shrink_to_fit, to_pixels
 
 INCHES = (5.0, 5.2)
 
@@ -53,7 +53,10 @@ class ObjectiveChart:
             axes.plot(line.times[-1], values[-1], "o", markersize=5, color=line.style["color"])
 
         labels = [chart_text(line.label) for line in lines]
-        self.figure.legend(handles, labels, loc="upper left", bbox_to_anchor=(0.02, 0.17), frameon=False, fontsize=10)
+        legend = self.figure.legend(handles, labels, loc="upper left", bbox_to_anchor=(0.02, 0.17), frameon=False)
+        self.figure.draw_without_rendering()  # only then do the labels have their places
+        for text in legend.get_texts():
+            shrink_to_fit(text, self.figure)
 
         self.cursor = axes.axvline(lines[0].times[0], color=DARK, linewidth=0.8, zorder=1)
         (self.ring,) = axes.plot([], [], "o", markersize=11, fillstyle="none", markeredgewidth=1.5, color="black")

@@ -14,11 +14,13 @@ from allocenv.utils.display.escaping import chart_text
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
+    from matplotlib.text import Text
 
 DPI = 110
 GIF_COLOURS = 128
 LAST_FRAME_MILLISECONDS = 3000
 TITLE_INCHES = 0.4
+RIGHT_MARGIN = 0.98  # as a share of the figure's width
 
 
 def name_figure(figure: "Figure", title: str) -> None:
@@ -38,7 +40,14 @@ def name_figure(figure: "Figure", title: str) -> None:
     for text in figure.texts:
         text.set_y(text.get_position()[1] * share)
 
-    figure.text(0.02, (1 + share) / 2, chart_text(title), fontsize=14, weight="bold", va="center")
+    text = figure.text(0.02, (1 + share) / 2, chart_text(title), fontsize=14, weight="bold", va="center")
+    shrink_to_fit(text, figure)
+
+
+def shrink_to_fit(text: "Text", figure: "Figure") -> None:
+    """Make a left-aligned text smaller until it ends within its figure. The user's names can have any length."""
+    while text.get_window_extent().x1 > RIGHT_MARGIN * figure.bbox.width and float(text.get_fontsize()) > 1:
+        text.set_fontsize(0.95 * float(text.get_fontsize()))
 
 
 def to_png(figure: "Figure") -> bytes:

@@ -13,9 +13,10 @@ from PIL import Image, ImageSequence
 import allocenv
 from allocenv.core.reporting.charts import AGENT_LINE, HEURISTIC_LINE, NAIVE_LINE
 from allocenv.core.reporting.rows import Row
+from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.running import drawing
 from allocenv.evaluation.running.drawing import typical_rows
-from allocenv.evaluation.running.objective_chart import INCHES, ObjectiveChart
+from allocenv.evaluation.running.objective_chart import INCHES, Line, ObjectiveChart
 from allocenv.problems.registry import built_in_names
 from allocenv.utils.display.plotting import DPI, name_figure
 from tests.support.own_files import copy_own_files
@@ -165,6 +166,15 @@ def test_a_problem_without_a_pretrained_agent_shows_its_best_heuristic(succeeds,
 
 
 @pytest.mark.slow
+def test_a_long_name_does_not_cut_off_the_result_in_the_legend():
+    label = "two_stage-seed0 [learning_rate=0.001, gamma=0.9] (your agent): ends at 0.4146"
+    line = Line(label, AGENT_LINE, times=np.arange(2.0), costs=np.ones(2))
+
+    pixels = ObjectiveChart([line], ObjectiveLabel(), "moves").pixels_at(0.0, 1.0)
+
+    assert pixels[:, -6:].min() == 255
+
+
 def test_an_agent_that_fails_gets_one_line():
     def agent(obs):
         if obs["context"].any():

@@ -28,6 +28,14 @@ def test_a_title_keeps_the_one_that_a_figure_already_has() -> None:
     assert figure.get_suptitle() == "two_stage\nThree shelves"
 
 
+def test_a_long_name_is_not_cut_off() -> None:
+    figure = Figure()
+
+    name_figure(figure, "two_stage-seed0 [learning_rate=0.001] (your agent) on test-0; synthetic data")
+
+    assert to_pixels(figure)[:, -6:].min() == 255
+
+
 def test_a_long_title_is_not_cut_off() -> None:
     figure = Figure(layout="constrained")
     figure.suptitle("A description of the devices that is far too long for one line. " * 2, fontsize=9)
