@@ -3,8 +3,9 @@
 from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import ArrayLike
 
-from allocenv.core import Array, BoolArray, LongArray
+from allocenv.core import Array, BoolArray
 from allocenv.utils.errors import UserError
 
 SCALINGS = ("group", "batch", "none")
@@ -20,7 +21,9 @@ class GroupAdvantages(NamedTuple):
     is_std_zero: BoolArray  # [T]
 
 
-def group_advantages(rewards: Array, rows: LongArray, scale: str = "group", epsilon: float = 1e-4) -> GroupAdvantages:
+def group_advantages(
+    rewards: ArrayLike, rows: ArrayLike, scale: str = "group", epsilon: float = 1e-4
+) -> GroupAdvantages:
     """Return the advantages of rollouts in unequal groups, computed as TRL does for equal ones.
 
     Args:
@@ -37,7 +40,8 @@ def group_advantages(rewards: Array, rows: LongArray, scale: str = "group", epsi
     if scale not in SCALINGS:
         raise UserError(f"Expected scale (TRL's scale_rewards) to be one of {', '.join(SCALINGS)}, got {scale!r}.")
 
-    prompts, groups = np.unique(rows, return_inverse=True)
+    rewards = np.asarray(rewards, dtype=np.float64)
+    prompts, groups = np.unique(np.asarray(rows), return_inverse=True)
     is_scored = ~np.isnan(rewards)
 
     def sum_by_group(values: Array) -> Array:

@@ -37,3 +37,9 @@ def test_an_unknown_scale_is_rejected():
 def test_weighted_rewards_leave_out_what_no_function_scored():
     result = weighted_rewards(np.array([[1.0, NAN], [NAN, NAN], [0.5, 2.0]]), np.array([1.0, 0.5]))
     assert result.tolist() == pytest.approx([1.0, NAN, 1.5], nan_ok=True)
+
+
+def test_the_lists_of_the_guides_loop_are_accepted():
+    result = group_advantages([0, 1, 1, None], [4, 4, 2, 2], "none")
+
+    assert result.advantages.tolist() == [-0.5, 0.5, 0.0, 0.0]
