@@ -195,7 +195,7 @@ def test_the_readme_says_tie_only_where_the_data_shows_one(interval, text):
 
 @pytest.mark.data
 @pytest.mark.slow
-def test_the_task_agents_earn_their_stored_results_on_the_published_instance():
+def test_the_task_agents_earn_their_stored_results():
     stored = json.loads(papers.FIGURES_FILE.read_text("utf-8"))
 
     assert papers.measure_task_agents() == pytest.approx(stored, rel=0.05)

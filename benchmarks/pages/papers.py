@@ -23,7 +23,8 @@ from benchmarks.pages.marks import ROOT, STORED, replace_table
 from benchmarks.smollm import report as smollm
 from benchmarks.smollm.runs import MAIN_PAIR, MAIN_RATE, STORED_RUNS, read_runs
 
-FIGURES_FILE = STORED / "published_task.json"
+FIGURES_FILE = STORED / "task_paper.json"
+TASK_TEST_RESULTS = STORED / "task-members"
 HEADERS = ("", "the paper claims", "our rebuild, in its setting", "with our changes")
 
 
@@ -37,10 +38,13 @@ class Row(NamedTuple):
 
 
 def measure_task_agents() -> dict[str, float]:
-    """Return the net value that each method earns on the task paper's published instance, under its rules."""
+    """Return the net values on the task paper's published instance, and our agent's on the stored test instances."""
     agents = {name: name for name in ("task_preassign_sac", "task_preassign")}
-    results = allocenv.evaluate("task", agents, against="round_genetic", instances="published", mode="paper")
-    return _mean_objectives(results)
+    published = allocenv.evaluate("task", agents, against="round_genetic", instances="published", mode="paper")
+
+    n_instances = len(read_results(TASK_TEST_RESULTS).labels)
+    tested = allocenv.evaluate("task/members", against="preassign", limit=n_instances)
+    return _mean_objectives(published) | {"preassign_on_test": _mean_objectives(tested)["preassign"]}
 
 
 def table() -> str:
@@ -71,7 +75,7 @@ def _storage_row() -> Row:
     return Row(
         "[Sibyl](https://arxiv.org/abs/2205.07394), [Harmonia](https://arxiv.org/abs/2503.20507)",
         "They beat heuristics such as CDE.",
-        "Neither beats CDE, given free evictions (Sibyl) or idle time (Harmonia).",
+        "Neither beats CDE significantly, given free evictions (Sibyl) or idle time (Harmonia).",
         f"Learning each page's next use cuts CDE's latency by {1 - over_cde.mean:.0%} given idle time, "
         "as our heuristic does.",
     )
@@ -80,12 +84,14 @@ def _storage_row() -> Row:
 def _task_row() -> Row:
     earned = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))
     assert earned["task_preassign_sac"] < earned["round_genetic"]
+    lead = earned["preassign_on_test"] / _mean_objectives(read_results(TASK_TEST_RESULTS))["round_genetic"] - 1
 
     return Row(
         "[Task allocation](https://arxiv.org/abs/2407.00496)",
         "It beats a genetic algorithm.",
-        f"Its training loses, earning {earned['task_preassign_sac']:.1f} against {earned['round_genetic']:.1f}.",
-        f"With REINFORCE and a price on waiting, it earns {earned['task_preassign']:.1f}.",
+        f"Trained as in the paper, it loses: {earned['task_preassign_sac']:.1f} against {earned['round_genetic']:.1f}.",
+        f"With REINFORCE, richer inputs and learning to wait, it earns {earned['task_preassign']:.1f}, "
+        f"and leads by {lead:.0%} on our test set.",
     )
 
 
@@ -104,8 +110,9 @@ def _budget_row() -> Row:
     return Row(
         "[Knapsack RL](https://arxiv.org/abs/2509.25849)",
         "It yields 20–40% more useful rollouts, and higher accuracy.",
-        f"It yields {knapsack / equal - 1:.0%} more, but raised no accuracy.",
-        f"Retrying failed prompts adds {points.mean:.1f} ± {points.margin:.1f} points of accuracy during training.",
+        f"It yields {knapsack / equal - 1:.0%} more in simulation, but raised no accuracy.",
+        f"Retrying failed prompts beats equal groups by {points.mean:.1f} ± {points.margin:.1f} points of accuracy "
+        "during training.",
     )
 
 
