@@ -251,7 +251,7 @@ class SlowStorage:
 
     def wait_for_victims(self, source, destination):
         """Make the request wait until its victims are written, or in the background until their queue is bounded."""
-        if self.accounting == "charged":
+        if self.accounting == "charged" and self.open_loop:  # in a closed loop, they have no queue to wait in
             self.victims_queued_until = max(self.victims_queued_until, destination.free_at)
         if self.accounting == "background":
             backlog_us = source.capacity * destination.random_write_time(self.span)
