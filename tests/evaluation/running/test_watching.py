@@ -175,6 +175,14 @@ def test_a_long_name_does_not_cut_off_the_result_in_the_legend():
     assert pixels[:, -6:].min() == 255
 
 
+@pytest.mark.slow
+def test_a_heuristic_is_shown_even_if_the_naive_baseline_is_as_good():
+    caption = allocenv.watch("vm", progress=False, n_pms=6, max_moves=1).caption
+
+    assert "(best heuristic)" in caption
+    assert "greedy (naive)" in caption
+
+
 def test_an_agent_that_fails_gets_one_line():
     def agent(obs):
         if obs["context"].any():
