@@ -14,6 +14,7 @@ import allocenv
 from allocenv import api
 from allocenv.evaluation.suite.tasks import VERSION
 from allocenv.problems.registry import REGISTRY
+from tests.support.follow_pages import with_options
 from tests.support.paths import DOCS, ROOT
 
 BLOCK = re.compile(r"```(bash|python|toml)\n(.*?)```", re.S)
@@ -25,15 +26,15 @@ GUIDES = ("train", "load", "evaluate", "monitor", "own_network", "benchmark")
 
 SHORT_TRAINING = {"train.total_steps": 64, "train.n_envs": 4, "train.n_eval_episodes": 2, "train.figures": False}
 SHORTER_COMMANDS = {
-    "evaluate": ["--limit=2", "--seconds=0.05"],
-    "benchmark": ["--quick", "--tasks=budget", "--seeds=1"],
+    "evaluate": ["--limit", "2", "--seconds", "0.05"],
+    "benchmark": ["--quick", "--tasks", "budget", "--seeds", "1"],
 }
 
 
 def run_command(line, succeeds):
     _, command, *arguments = shlex.split(line, comments=True)
     only_reports = arguments[0] in ("--list", "--leaderboard")
-    succeeds(command, *arguments, *([] if only_reports else SHORTER_COMMANDS.get(command, [])))
+    succeeds(command, *with_options(arguments, [] if only_reports else SHORTER_COMMANDS.get(command, [])))
 
 
 def follow(page, succeeds):

@@ -244,5 +244,6 @@ def test_the_guide_to_recorded_data_keeps_the_three_parts_apart_and_an_overlap_i
     assert "2 of these instances overlap with the validation data" in cli(*evaluate[:2], "--limit", 2)[1]
     assert "trained on these instances" in cli(*evaluate[:3], "demands:mixed")[1]
 
-    cli("train", "inventory:Inventory/cma_es", *train[2:], "--set", "source=demands:mixed", "--out", "other", *briefly)
+    on_mixed = [word.replace("demands:validation", "demands:mixed") for word in train[2:]]
+    cli("train", "inventory:Inventory/cma_es", *on_mixed, "--out", "other", *briefly)
     assert "2 of the 5 validation instances overlap with the training data" in caplog.text

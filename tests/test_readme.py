@@ -19,6 +19,7 @@ from benchmarks.pages import knapsack_claim, online_agents, overviews, papers, r
 from benchmarks.pages.marks import ROOT, STORED, problem_pages, replace_table
 from benchmarks.pages.tables import stored_arguments, table_names, table_of
 from benchmarks.smollm import report as smollm
+from tests.support.follow_pages import with_options
 
 PROBLEM_PAGES = "\n".join(page.read_text("utf-8") for page in problem_pages())
 
@@ -77,12 +78,6 @@ def test_a_table_is_what_its_results_give(name):
     assert table_on_page(name) == table_of(name)
 
 
-def without_options(arguments, flags):
-    """Return a command's arguments without these options and their values."""
-    pairs = zip(["", *arguments], arguments, strict=False)
-    return [word for previous, word in pairs if previous not in flags and word not in flags]
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "name",
@@ -91,7 +86,7 @@ def without_options(arguments, flags):
 def test_a_sample_of_a_table_can_be_recomputed(name, monkeypatch, tmp_path):
     monkeypatch.setattr("allocenv.evaluation.running.run.draw_pictures", lambda *arguments: [])  # saves time
     options = [*SAMPLE_OPTIONS[name].split(), "--out", str(tmp_path)]
-    app([*without_options(stored_arguments(name), options[::2]), *options], standalone_mode=False)
+    app(with_options(stored_arguments(name), options), standalone_mode=False)
 
     recomputed = objectives(read_results(tmp_path))
     stored = objectives(read_results(STORED / name))

@@ -8,8 +8,10 @@ With `--briefly`, `allocenv train` stops after one update and `allocenv evaluate
 
 import argparse
 import re
+import shlex
 import subprocess
 import time
+from itertools import pairwise
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -18,7 +20,7 @@ ADDRESS = re.compile(r"http://\S+/")
 LOADING_SECONDS = 60
 INSTALL = "pip install ."  # the caller has done that, and the working directory is no clone
 
-#: The options that shorten a command. They come last, and so replace any that the page gives.
+#: The options that shorten a command. They replace any that the page gives.
 BRIEF_OPTIONS = {
     "allocenv train": "--steps 1 --set train.learning_rate_decay=false --set train.n_eval_episodes=4",
     "allocenv evaluate": "--limit 4",
@@ -47,7 +49,16 @@ def follow(page: Path, briefly: bool) -> None:
 def shortened(command: str) -> str:
     """Return the command with its `BRIEF_OPTIONS`, if it has any."""
     options = BRIEF_OPTIONS.get(" ".join(command.split()[:2]))
-    return f"{command.partition(' #')[0]} {options}" if options else command
+    return shlex.join(with_options(shlex.split(command, comments=True), options.split())) if options else command
+
+
+def with_options(words: list[str], options: list[str]) -> list[str]:
+    """Return a command's words with these options in place of its own, since an option may be given only once."""
+    flags = {flag for flag, value in pairwise(options) if flag.startswith("--") and not value.startswith("--")}
+    flags.discard("--set")
+
+    pairs = zip(["", *words], words, strict=False)
+    return [*(word for previous, word in pairs if previous not in flags and word not in flags), *options]
 
 
 def open_tensorboard(command: str) -> None:

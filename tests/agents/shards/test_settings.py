@@ -36,6 +36,7 @@ def test_a_wider_config_has_more_data_and_a_higher_rate(factor, rate):
 @pytest.mark.slow
 def test_a_users_problem_widens_only_ppo_and_its_stored_config_is_the_same_run(cli, succeeds, fails):
     small = ("--steps", 100, "--set", "n_periods=5", "--set", "train.figures=false", "--no-progress")
+    small += ("--set", "name=mine")  # without a name, other settings would get a folder of their own
     succeeds("train", "allocenv.examples.inventory:Inventory", "--widen", 2, *small)
 
     (file,) = Path("runs").rglob("config.toml")

@@ -32,7 +32,8 @@ def write_run(folder, learning_rate):
         writer.flush(step)
 
     writer.draw_baselines(folder / BASELINES_FOLDER, BaselineResults({"greedy": {"score": 0.0}}), LAST_STEP)
-    writer.record_hparams({"agent": "two_stage", "train": {"learning_rate": learning_rate}})
+    writer.set_config({"agent": "two_stage", "train": {"learning_rate": learning_rate}})
+    writer.record_hparams()
     writer.flush(LAST_STEP)
     writer.close()
 
