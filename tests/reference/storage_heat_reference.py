@@ -45,6 +45,12 @@ class SlowHeat:
     def arrival(self):
         return self.history.arrival[self.storage.next_request] if self.storage.open_loop else self.storage.finish_time
 
+    def wait_us(self, device):
+        wait_us = max(self.storage.devices[device].free_at - self.arrival(), 0.0)
+
+        # A closed loop adds up the same moves for the device and for the request, but in another order.
+        return wait_us if self.storage.open_loop else round(wait_us, 6)
+
     def was_prefetched(self, page):
         has_moved_since_use = self.moved_before.get(page, -1) > self.storage.last_access.get(page, -1)
         return has_moved_since_use and self.storage.device_of(page) == 0
@@ -81,7 +87,7 @@ class SlowHeat:
         is_free = n_missing <= storage.devices[device].n_free
 
         is_too_large = n_missing > 0 and device < self.slowest and n_pages > storage.devices[device].capacity / 2
-        victims_would_wait = not is_free and storage.devices[device + 1].free_at > self.arrival()
+        victims_would_wait = not is_free and self.wait_us(device + 1) > 0
         moves_only_up = min(holders) >= device and max(holders) > device
         if is_too_large or victims_would_wait or not (is_write or moves_only_up):
             return math.inf
@@ -89,8 +95,7 @@ class SlowHeat:
         cost_us = settings.wear_weight * self.wear_us[device] * (n_pages if is_write else n_missing)
         cost_us += n_missing * self.room_price_us(device, is_free)
         if is_write:
-            wait_us = max(storage.devices[device].free_at - self.arrival(), 0.0)
-            cost_us += self.io_us(device, WRITE, n_pages) + settings.queue_weight * wait_us
+            cost_us += self.io_us(device, WRITE, n_pages) + settings.queue_weight * self.wait_us(device)
 
         n_uses = self.expected_uses(request, request)
         margin = settings.write_margin if is_write else settings.read_margin

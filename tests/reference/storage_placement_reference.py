@@ -74,8 +74,7 @@ class SlowPlacement(SlowHeat):
         ]
 
     def wait_feature(self, device):
-        wait_us = max(self.storage.devices[device].free_at - self.arrival(), 0.0)
-        return squash(wait_us, self.io_us(self.slowest, READ, 1))
+        return squash(self.wait_us(device), self.io_us(self.slowest, READ, 1))
 
     def placement_features(self, device):
         holders = self.holders()

@@ -33,7 +33,7 @@ from allocenv.problems.storage.simulator.idle import idle_from, next_arrival
 from allocenv.problems.storage.simulator.moves import can_admit, count_elsewhere, make_room
 from allocenv.problems.storage.simulator.serving import STAY
 from allocenv.problems.storage.simulator.state import NEVER, State
-from allocenv.problems.storage.simulator.system import CompiledSystem
+from allocenv.problems.storage.simulator.system import BACKGROUND, CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests
 from allocenv.problems.storage.simulator.victims import line_up, may_evict, run_around
 
@@ -184,6 +184,10 @@ def choose_target(
 @kernel
 def queue_wait_us(requests: Requests, system: CompiledSystem, state: State, row: int, device: int) -> float:
     """Return how long the next request would wait in the device's queue."""
+    # The previous request has waited for all I/O. The clocks may differ by a rounding error, which is not a queue.
+    if not system.open_loop and system.accounting != BACKGROUND:
+        return 0.0
+
     arrival = next_arrival(requests, system, state, row) if system.open_loop else state.finish_time[row]
     wait_us: float = max(state.free_at[row, device] - arrival, 0.0)
     return wait_us

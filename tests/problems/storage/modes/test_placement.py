@@ -102,6 +102,18 @@ def test_the_rule_does_exactly_as_well_through_the_actions_of_an_agent(devices, 
     assert episode.metrics == pytest.approx(replay_policy(rule, problem).simulate(problem, window).metrics, rel=1e-12)
 
 
+@pytest.mark.parametrize("devices", ["H,L_SSD", "H,L"])
+def test_a_full_device_can_always_be_chosen_if_each_request_waits_for_its_moves(devices):
+    """The times of these devices have no exact sums, and a rounding error must not count as a queue."""
+    n_requests = 500
+    trace = trace_of(10 * np.arange(n_requests), n_pages=3, is_write=True)
+    batch = start(Window(trace, 0, n_requests), devices=devices, guard=False)
+
+    for request in range(n_requests):
+        assert batch.state.model.next_request[0] == request  # a request without a choice would be skipped
+        batch.step(FAST)
+
+
 def test_a_write_to_the_slow_device_frees_room_without_a_move():
     trace = trace_of([0, 0, *range(1, 20)], is_write=True)
     batch = start(Window(trace, 0, 3), reward="saving")
