@@ -8,6 +8,10 @@ from importlib.metadata import packages_distributions
 import pytest
 
 from allocenv.agents.config import RunConfig
+from allocenv.agents.files.runs import CheckpointInfo
+from allocenv.core.reporting.rows import Row
+from allocenv.evaluation.results import Results
+from docs.demo.finish import demo_overview
 from tests.support.paths import DOCS, ROOT
 
 FILES = sorted((DOCS / "demo").glob("*.toml"))
@@ -30,6 +34,17 @@ def test_a_config_has_the_hyperparameters_of_the_recommended_one(file):
     assert config.train.n_envs == recommended.train.n_envs
     assert config.train.n_eval_episodes is None  # or TensorBoard would name the charts after it, and not share them
     assert config.train.total_steps < recommended.train.total_steps
+
+
+def test_the_last_table_names_an_agent_without_its_seed_and_step():
+    """With them, the name would be so long that the table had no room for the baselines."""
+    kinds = {"greedy": "naive", "rule": "heuristic", "two_stage": "pretrained", "ppo-seed0": "yours"}
+    costs = dict(zip(kinds, (4.0, 2.0, 1.0, 3.0), strict=True))
+    rows = [Row(method, "i0", 9.0, cost, 0.0, 1, True, 0.1, 0.1) for method, cost in costs.items()]
+    checkpoints = {"ppo-seed0": (CheckpointInfo(False, 2_560, 6_080, 6_000),)}
+    results = Results("vm", "test", "cost", rows, kinds, naive="greedy", rules=("rule",), checkpoints=checkpoints)
+
+    assert demo_overview([results]).rows == [["vm", "cost ↓", "ppo", "4.000", "2.000", "3.000", "1.000"]]
 
 
 @pytest.mark.slow

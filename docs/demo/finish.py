@@ -4,6 +4,7 @@ python -m docs.demo.finish FOLDER
 """
 
 import io
+import re
 import sys
 from contextlib import redirect_stdout
 from pathlib import Path
@@ -28,12 +29,15 @@ COLUMNS = {
     "pretrained": "pretrained",
 }
 
+#: What the demo leaves out of an agent's name. Otherwise the baselines' columns would give way to it.
+NAME_DETAILS = re.compile(r"-seed0| \(step [\d,]+ of [\d,]+\)")
+
 
 def demo_overview(evaluations: list[Results]) -> Overview:
     """Return the test results of each agent and its baselines, as the report's summary has them."""
     overview = overview_of_all(evaluations)
     rows = [dict(zip(overview.headers, row, strict=True)) for row in overview.rows]
-    texts = [[row[header].removesuffix("-seed0") for header in COLUMNS] for row in rows]
+    texts = [[NAME_DETAILS.sub("", row[header]) for header in COLUMNS] for row in rows]
     return Overview(list(COLUMNS.values()), texts, legend=[])
 
 
@@ -52,7 +56,7 @@ def main(folder: Path) -> None:
         console,
         [
             "",
-            "These runs are short. `pretrained` is the two_stage agent that ships with allocenv.",
+            "These runs are short. allocenv ships a pretrained agent for each problem.",
             "Full training: allocenv train vm storage task budget",
             f"Report: {report}",
             f"Curves at {TENSORBOARD_URL} with: tensorboard --logdir {runs_folder}",
