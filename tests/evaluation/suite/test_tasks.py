@@ -19,7 +19,7 @@ from allocenv.evaluation.suite.tasks import TASKS, VERSION, choose_tasks
 from allocenv.problems.registry import REGISTRY, make_problem, scale_methods
 from allocenv.utils.hashing import checksum
 
-SCALE_BY_VERSION = {8: "b1146dacc1164b62"}
+SCALE_BY_VERSION = {9: "b1146dacc1164b62"}
 COLLAPSE = 0.25  # of the score; healthy seeds lie within 0.15 of their median
 
 EACH_TASK = pytest.mark.parametrize("task", TASKS, ids=lambda task: task.name)
