@@ -98,6 +98,21 @@ def test_the_repaired_drain_moves_a_new_vm(check, drain_plan, tmp_path):
     assert [(move.vm, move.from_pm) for move in read_plan(tmp_path / "repaired").moves] == [("new", "a")]
 
 
+def test_the_report_lists_a_second_move_of_a_vm_that_makes_room(cli, tmp_path):
+    machines = ["id,cpu,memory_gib", "a,8,32", "b,8,32", "c,8,32"]
+    vms = ["id,pm,cpu,memory_gib,group", "x,a,4,8,g", "y,a,2,8,", "z,c,4,8,"]
+    (tmp_path / "pms.csv").write_text("\n".join(machines))
+    (tmp_path / "vms.csv").write_text("\n".join(vms))
+    allocenv.plan("vm", tmp_path, drain="a", seconds=0.2, out=tmp_path / "plan")
+    (tmp_path / "vms.csv").write_text("\n".join([*vms, "rival,b,1,1,g"]))  # keeps x off b
+
+    _, out, _ = cli("check", "vm", "--plan", "plan", "--input", tmp_path, "--out", "repaired")
+
+    first, *added = read_plan(tmp_path / "repaired").moves
+    assert first.vm in {move.vm for move in added}
+    assert all(f"move {move.order} of the repaired plan: {move.vm} -> {move.to_pm}" in out for move in added)
+
+
 def test_a_move_to_a_disabled_machine_fails(check, drain_plan):
     status, out = check({"v": "b", "x": "a"}, b_status="DISABLED")
 

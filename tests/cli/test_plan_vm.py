@@ -83,7 +83,7 @@ def test_the_table_can_be_left_out(cli):
 @pytest.mark.slow
 def test_a_goal_that_is_already_met_needs_no_move(cli):
     _, out, _ = cli("plan", "vm", "--input", BYTEDANCE, "--goal", "0.9", *QUICK)
-    assert "Nothing to be gained: cpu:16 stays 0.2558" in out
+    assert "The goal is met already: cpu:16 stays 0.2558. A plan without --goal may gain more." in out
 
 
 @pytest.mark.parametrize(
@@ -102,6 +102,7 @@ def test_a_goal_that_is_already_met_needs_no_move(cli):
         (("--input", BYTEDANCE, "--seconds", "-1"), "--seconds: expected a positive number"),
         (("--input", BYTEDANCE, "--seconds", "nan"), "--seconds: expected a positive number"),
         (("--input", BYTEDANCE, "--goal", "nan"), "Expected a finite goal"),
+        (("--input", BYTEDANCE, "--objective", "balance", "--goal", "5"), "--goal: expected a standard deviation"),
         (("--input", BYTEDANCE, "--max-moves", 10**12), "max_moves from 1 to"),
         (("--input", BYTEDANCE, "--export", "ssh"), "--export: expected one of kubectl"),
         (("--input", BYTEDANCE, "--out", __file__), "--out: expected a folder"),

@@ -49,7 +49,7 @@ def plan_command(
         float | None,
         typer.Option(
             help="Reach this objective value with as few migrations as possible, instead of the lowest value. For "
-            "empty: the fraction (0.3) or number (4) of machines to empty."
+            "empty: the fraction (0.3) or number (4) of machines to empty. For balance: the standard deviation (0.05)."
         ),
     ] = None,
     room: Annotated[

@@ -68,7 +68,10 @@ def limiting_option(planned: SnapshotPlan, replan: Replanner, max_moves: int, wo
         other = replan(**changes)
         n_needed = _count_limited_moves(other.document)
         if n_needed > max_moves and _is_better(other.document, plan):
-            return f"--max-moves {max_moves} is in the way. With --max-moves {n_needed}: {achievement(other)}."
+            return (
+                f"--max-moves {max_moves} is in the way. With --max-moves {n_needed}: {achievement(other)}. "
+                "The search may need a higher limit than that to find such a plan."
+            )
 
     if gains_nothing and plan.price and worth > 0:
         other = replan(objective=plan.objective, min_savings_ratio=0.0)
@@ -107,7 +110,11 @@ def gain_of_other_models(planned: SnapshotPlan, replan: Replanner, snapshot: Clu
 
 def _first_gain(plan: Plan) -> dict[str, Any]:
     """Return the arguments that ask for any gain at all, with as few moves as possible."""
-    goal = 1.0 if plan.objective == "empty" else plan.before - 2 * MIN_GAIN  # for `empty`, it counts machines
+    goal = plan.before - 2 * MIN_GAIN
+    if plan.objective == "empty":
+        goal = 1.0  # it counts machines
+    elif plan.objective == "balance":
+        goal = max(goal, 0.0) ** 0.5  # it is a standard deviation
     return {"objective": plan.objective, "goal": goal}
 
 

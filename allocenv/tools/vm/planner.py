@@ -77,7 +77,7 @@ class PlanRequest:
         drain_pms: the machines to empty; replaces the objective. `max_moves` then only limits the moves of other VMs.
         room: sizes of VMs to make room for, such as `cpu:64+memory:256`; replaces the objective.
         avoid: the machines to exclude as targets.
-        goal: the objective value to reach with as few moves as possible; for `empty`, see `goal_value`.
+        goal: the objective value to reach with as few moves as possible, in the units of `goal_value`.
         min_savings_ratio: if machines have prices, the minimum ratio of savings to disruption, each measured as a
             fraction of its cluster-wide total.
         wave_cap: the maximum number of concurrent moves.

@@ -5,6 +5,7 @@ import json
 import pytest
 
 import allocenv
+from allocenv.utils.errors import InputError
 from tests.support.paths import DATA
 
 CASES = DATA / "cases" / "vm"
@@ -52,6 +53,33 @@ def test_the_move_limit_is_named_for_a_drain(tmp_path):
     folder = tables(tmp_path, ["a,8,64,", "b,8,64,", "c,8,64,"], [*vms, "large,c,8,1,"])
 
     assert "With --max-moves 3: 1 of 1 machines to drain" in plan_for(folder, max_moves=2, drain="c").planned.limit
+
+
+def test_the_goal_for_balance_is_the_standard_deviation_that_the_report_shows(tmp_path):
+    """Each move takes 12.5 points off the 50%. As a variance, that is 0.25, which would be below the goal already."""
+    folder = tables(tmp_path, ["a,8,8,", "b,8,8,"], [f"x{index},a,1,1," for index in range(8)])
+
+    reached = plan_for(folder, objective="balance", goal=0.3)
+    missed = plan_for(folder, objective="balance", goal=0.3, max_moves=1)
+
+    assert "goes from 50.0% to 25.0% with 2 moves" in str(reached)
+    assert "The goal was missed: the standard deviation is 37.5% after the plan, not 30.0%." in str(missed)
+
+
+def test_the_curve_has_the_prices_of_a_plan_that_places_pending_vms(tmp_path):
+    folder = tables(tmp_path, ["a,8,32,1", "b,8,32,1"], ["x,a,4,8,", "y,b,4,8,", "new,,8,8,"])
+
+    plan_for(folder, out=tmp_path / "plan")
+
+    lines = (tmp_path / "plan" / "curve.csv").read_text().splitlines()
+    assert lines == ["moves,objective,price,disruption", "0,1,2,0", "1,0,1,1"]
+
+
+def test_a_machine_without_a_price_is_not_taken_for_free(tmp_path):
+    folder = tables(tmp_path, ["a,8,64,1", "b,8,64,"], ["x,a,1,1,", "y,b,1,1,"])
+
+    with pytest.raises(InputError, match="line 3, column price: found '', expected a price, since other machines"):
+        plan_for(folder)
 
 
 def test_the_price_of_disruption_is_named_if_it_is_in_the_way(tmp_path):

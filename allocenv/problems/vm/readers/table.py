@@ -9,7 +9,7 @@
 | `numa` | number of NUMA nodes, all of equal size; default 1 |
 | `rack` | rack, for `rack_group` |
 | `status` | `ACTIVE` (default); `DOWN`: its VMs stay; any other: it takes no VMs, but may be emptied |
-| `price` | hourly price; emptying machines then saves money (default: unknown) |
+| `price` | hourly price; emptying machines then saves money; give it for all machines or none |
 | `overcommit` | maximum vCPUs per core; default: `--overcommit`, or 1 |
 | any other | an extended resource of the whole machine, such as `gpu` |
 
@@ -157,6 +157,10 @@ def _read_pm_rows(path: Path) -> tuple[list[CsvRow], list[str]]:
     if len(id_counts) < len(rows):
         duplicate, _ = id_counts.most_common(1)[0]
         raise InputError(str(path), "column id", duplicate, "a different id on each line")
+
+    unpriced_rows = [row for row in rows if not row["price"]]
+    if 0 < len(unpriced_rows) < len(rows):  # such a machine would seem free, and attract all VMs
+        raise unpriced_rows[0].require("price").error("a price, since other machines have one (0 if it is free)")
     return rows, extended_resources
 
 
@@ -315,7 +319,8 @@ def _choose_numa_nodes(row: CsvRow, pm: PM, free: Sequence[Mapping[str, int]], s
 
     cells = _best_fit_nodes(free, size) or _emptiest_nodes(pm, free, size)
     if cells is None:
-        raise row.require("cpu").error(f"at most what its host {pm.id} has")
+        column = "memory_gib" if size.memory > sum(cell["memory"] for cell in pm.cells) else "cpu"
+        raise row.require(column).error(f"at most what its host {pm.id} has")
     return cells
 
 

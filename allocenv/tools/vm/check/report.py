@@ -215,9 +215,9 @@ def _remarks(remainder: Plan, checks: Sequence[MoveCheck], stranded_vms: Mapping
 
 def _extension_lines(remainder: Plan, extended_plan: Plan, printed_remarks: Sequence[str]) -> Iterator[str]:
     """Generate lines describing the moves that replanning has added to a drain."""
-    already_moved = {move.vm for move in remainder.moves}
+    earlier_moves = {(move.vm, move.from_pm, move.to_pm) for move in remainder.moves}
     for move in extended_plan.moves:
-        if move.vm not in already_moved:
+        if (move.vm, move.from_pm, move.to_pm) not in earlier_moves:
             yield f"move {move.order} of the repaired plan: {move.vm} -> {move.to_pm}"
 
     yield from (line for line in remarks(extended_plan) if line not in printed_remarks)

@@ -37,7 +37,7 @@ def _curve_csv(planned: SnapshotPlan) -> str:
     plan = planned.document
     columns: dict[str, Sequence[float]] = {"moves": range(len(plan.curve)), "objective": plan.curve}
     if plan.price:
-        costs = [planned.cluster.cost[vm] for vm, _, _ in planned.moves]
+        costs = [planned.cluster.cost[vm] for vm, _, _ in planned.moves[: len(plan.moves)]]  # no pending VMs
         columns["price"] = plan.price
         columns["disruption"] = np.append(0.0, np.cumsum(costs)).tolist()
 

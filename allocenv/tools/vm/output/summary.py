@@ -43,13 +43,16 @@ def missed_goal_text(planned: SnapshotPlan) -> str:
     goal = planned.problem.goal
     if goal is None or plan.after <= goal + MIN_GAIN:
         return ""
+    if plan.objective == "balance":
+        after, wanted = _deviation_text(plan.after), _deviation_text(goal)
+        return f"The goal was missed: the standard deviation is {after} after the plan, not {wanted}."
     if plan.objective != "empty":
         return f"The goal was missed: {plan.objective} is {plan.after:.4f} after the plan, not {goal:g}."
 
     n_active = int(planned.cluster.active.sum())
     n_emptied = round((plan.before - plan.after) * n_active)
     n_wanted = round((plan.before - goal) * n_active + 0.5)  # `goal_value` leaves a margin of half a machine
-    return f"The goal was missed: the plan empties {n_emptied} machines, not {n_wanted}."
+    return f"The goal was missed: the plan empties {count_of(n_emptied, 'machine')}, not {n_wanted}."
 
 
 def is_complete(planned: SnapshotPlan) -> bool:
@@ -78,6 +81,8 @@ def _objective_outcome(planned: SnapshotPlan) -> str:
         return f"{_objective_change(planned)} with {moves}"
     if plan.violations:
         return f"no move found: {_unchanged_state(planned)}"
+    if _meets_goal_already(planned):
+        return f"The goal is met already: {_unchanged_state(planned)}"
     if planned.result.out_of_time and not planned.result.proven:
         return f"No gain found in time: {_unchanged_state(planned)}"
     if planned.limit:
@@ -85,6 +90,11 @@ def _objective_outcome(planned: SnapshotPlan) -> str:
     if planned.suggestion:
         return f"No gain for this objective: {_unchanged_state(planned)}"
     return f"Nothing to be gained: {_unchanged_state(planned)}"
+
+
+def _meets_goal_already(planned: SnapshotPlan) -> bool:
+    plan = planned.document
+    return planned.problem.goal is not None and not (plan.moves or plan.violations or missed_goal_text(planned))
 
 
 def _placement_outcome(planned: SnapshotPlan) -> str:
@@ -136,6 +146,9 @@ def _guarantee(planned: SnapshotPlan) -> str:
     """Return a sentence on what is proven about the plan, for the cluster's own rules."""
     plan = planned.document
     result = planned.result
+
+    if _meets_goal_already(planned):
+        return "A plan without --goal may gain more."
 
     is_drained = plan.drain and len(plan.drained) == len(plan.drain)
     if is_drained and all(move.from_pm in plan.drain for move in plan.moves):

@@ -111,13 +111,20 @@ def validate_fill(snapshot: Cluster, weights: CompiledObjective) -> None:
 
 
 def goal_value(cluster: Cluster, objective: str, goal: float) -> float:
-    """Return the objective value to reach. For `empty`, `goal` is a fraction (below 1) or number of machines to empty.
+    """Return the objective value to reach.
+
+    For `empty`, `goal` is a fraction (below 1) or number of machines to empty. For `balance`, it is a standard
+    deviation, as in the report, whereas the objective is a variance.
 
     Raises:
-        UserError: a goal for `pending`, or no machine to empty.
+        UserError: a goal for `pending`, a standard deviation out of range, or no machine to empty.
     """
     if objective == "pending":
         raise UserError("--goal: expected an --objective with a value to reach, such as empty, not pending.")
+    if objective == "balance":
+        if not 0 <= goal < 1:
+            raise UserError(f"--goal: expected a standard deviation such as 0.05, which means 5%, got {goal:g}.")
+        return goal**2
     if objective != "empty" or not np.isfinite(goal):
         return goal
     if goal <= 0:

@@ -93,6 +93,7 @@ def test_a_vm_without_numa_nodes_takes_the_fullest_node_that_has_room(tmp_path: 
         ("vms.csv", "0+1", "0+2", "line 3, column numa_nodes: found '0+2', expected different nodes of h1"),
         ("vms.csv", "0+1", "1+1", "line 3, column numa_nodes: found '1+1'"),
         ("vms.csv", "d,h2,20", "d,h2,33", "line 5, column cpu: found '33', expected at most what its host h2 has"),
+        ("vms.csv", "d,h2,20,", "d,h2,20,99", "line 5, column memory_gib: found '99"),
         ("vms.csv", "false", "maybe", "line 4, column movable: found 'maybe', expected true or false"),
         ("vms.csv", "2.5", "inf", "line 3, column cost: found 'inf'"),
         ("vms.csv", "h1;h2", "h1;h7", "permitted hosts: found 'h7'"),
