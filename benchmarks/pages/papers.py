@@ -71,13 +71,14 @@ def _storage_row() -> Row:
     over_cde = online_agents.ratio("harmonia", "page_value", "cde")
     over_heat = online_agents.ratio("harmonia", "page_value", "heat")
     assert over_heat.low < 1 < over_heat.high
+    untrained = online_agents.ratio("harmonia", "page_value untrained", "cde")
 
     return Row(
         "[Sibyl](https://arxiv.org/abs/2205.07394), [Harmonia](https://arxiv.org/abs/2503.20507)",
         "They beat heuristics such as CDE.",
         "Neither beats CDE significantly, given free evictions (Sibyl) or idle time (Harmonia).",
-        f"Learning each page's next use cuts CDE's latency by {1 - over_cde.mean:.0%} given idle time, "
-        "as our heuristic does.",
+        "[Predicting each page's next use](docs/results/storage.md#agents-that-learn-online) cuts CDE's latency "
+        f"by {1 - over_cde.mean:.0%} given idle time ({1 - untrained.mean:.0%} untrained), as our heuristic does.",
     )
 
 
@@ -89,15 +90,18 @@ def _task_row() -> Row:
     return Row(
         "[Task allocation](https://arxiv.org/abs/2407.00496)",
         "It beats a genetic algorithm.",
-        f"Trained as in the paper, it loses: {earned['task_preassign_sac']:.1f} against {earned['round_genetic']:.1f}.",
-        f"With REINFORCE, richer inputs and learning to wait, it earns {earned['task_preassign']:.1f}, "
-        f"and leads by {lead:.0%} on our test set.",
+        "Trained as in the paper, it loses on the published instance: "
+        f"{earned['task_preassign_sac']:.1f} against {earned['round_genetic']:.1f}.",
+        "With [REINFORCE, richer inputs and learning to wait](docs/results/task.md#the-pre-assign-agent), "
+        f"it earns {earned['task_preassign']:.1f} there, and leads by {lead:.0%} on our test set.",
     )
 
 
 def _budget_row() -> Row:
-    figures = knapsack_claim.stored_figures()["grpo"]
-    knapsack, equal = (np.mean(figures[method]["effective_gradients"]) for method in ("knapsack_rl", "equal_8"))
+    gains = [
+        np.mean(figures["knapsack_rl"]["effective_gradients"]) / np.mean(figures["equal_8"]["effective_gradients"]) - 1
+        for figures in knapsack_claim.stored_figures().values()
+    ]
 
     accuracy = smollm.ACCURACIES["mean greedy"]
     all_methods = smollm.Comparison(read_runs(STORED_RUNS), MAIN_RATE)
@@ -110,9 +114,9 @@ def _budget_row() -> Row:
     return Row(
         "[Knapsack RL](https://arxiv.org/abs/2509.25849)",
         "It yields 20–40% more useful rollouts, and higher accuracy.",
-        f"It yields {knapsack / equal - 1:.0%} more in simulation, but raised no accuracy.",
-        f"Retrying failed prompts beats equal groups by {points.mean:.1f} ± {points.margin:.1f} points of accuracy "
-        "during training.",
+        f"It yields {100 * min(gains):.0f}–{max(gains):.0%} more in simulation, but raised no accuracy.",
+        "[Retrying failed prompts](docs/results/budget.md#training-a-pretrained-model) beats equal groups by "
+        f"{points.mean:.1f} ± {points.margin:.1f} points of accuracy during training.",
     )
 
 
