@@ -20,12 +20,18 @@ from allocenv.utils.files.ownership import own_entries, remove_if_empty
 FILE_VERSION = "brain.Event:2"
 
 # Other writers of event files add their host's name.
-_FILE_NAME = re.compile(r"events\.out\.tfevents\.[0-9]+\.[0-9]{9}")
+_FILE_PREFIX = "events.out.tfevents."
+_FILE_NAME = re.compile(re.escape(_FILE_PREFIX) + r"[0-9]+\.[0-9]{9}")
 
 
 def event_files(folder: Path) -> list[Path]:
     """Return the files that an `EventWriter` has written into this folder."""
     return own_entries(folder, _FILE_NAME)
+
+
+def start_times(folder: Path) -> list[float]:
+    """Return when each of the folder's `event_files` was begun, in order, as seconds since the epoch."""
+    return sorted(float(file.name.removeprefix(_FILE_PREFIX)) for file in event_files(folder))
 
 
 def remove_curves(folder: Path) -> None:
@@ -65,7 +71,7 @@ class _EventFile(FileWriter):
     def __init__(self, folder: Path) -> None:
         # The base constructor is not called, because it would start the thread. Files are read in the order of names.
         seconds, nanoseconds = divmod(time.time_ns(), 10**9)
-        self.path = folder / f"events.out.tfevents.{seconds}.{nanoseconds:09d}"
+        self.path = folder / f"{_FILE_PREFIX}{seconds}.{nanoseconds:09d}"
         self._events: list[Event] = []
 
         self._header = [Event(wall_time=seconds, file_version=FILE_VERSION)]

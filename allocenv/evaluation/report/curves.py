@@ -20,7 +20,7 @@ from allocenv.agents.training.run_dir import (
     recorded_code,
 )
 from allocenv.agents.training.summary import ValidationSummary, describe_earlier_checkpoints
-from allocenv.agents.training.tensorboard import read_objectives
+from allocenv.agents.training.tensorboard import read_objectives, read_pauses
 from allocenv.agents.training.validation import INVALID, OBJECTIVE
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.core.reporting.statistics import mean_interval
@@ -38,7 +38,7 @@ class CurvePoint(NamedTuple):
     """One evaluation on the validation instances during a training run."""
 
     decisions: int
-    minutes: float  # time since the first evaluation
+    minutes: float  # time since the first evaluation, without the pauses of a run that was resumed
     objective: float  # as a cost; NaN if an episode was invalid
 
 
@@ -77,7 +77,7 @@ class StoredRun(NamedTuple):
 def read_training(folder: Path) -> StoredRun:
     """Read the evaluations and the baselines of a run. No data that its config names is opened.
 
-    The minutes assume that the training was not interrupted. A run that was stopped early may have only one evaluation.
+    A run that was stopped early may have only one evaluation.
 
     Raises:
         InputError: the folder holds no evaluations.
@@ -143,7 +143,11 @@ def curves_csv(groups: Sequence[CurveGroup]) -> str:
 
 
 def _read_points(folder: Path, setting: str) -> list[CurvePoint]:
-    seconds_by_decisions = {event.step: event.wall_time for event in read_objectives(folder, setting)}
+    pauses = read_pauses(folder)
+    seconds_by_decisions = {
+        event.step: event.wall_time - sum(seconds for end, seconds in pauses.items() if end <= event.wall_time)
+        for event in read_objectives(folder, setting)
+    }
     start_seconds = min(seconds_by_decisions.values(), default=np.nan)
 
     points = []

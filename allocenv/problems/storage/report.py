@@ -30,7 +30,7 @@ QUEUED_IOS = 10
 
 ALWAYS_PLOTTED = "slow_only"
 MAX_PLOTTED = 8
-GUARD_SENTENCE = "A guard steps in if an agent does worse than the slow device alone (guard=true)."
+GUARD_SENTENCE = "A guard steps in if an agent that does not learn online does worse than the slow device (guard=true)."
 TUNED_SENTENCE = "The row heat keeps its default settings, and each agent those with which it was trained."
 
 

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import time
 from dataclasses import replace
 from pathlib import Path
 
@@ -9,6 +10,7 @@ import pytest
 
 import allocenv
 from allocenv.evaluation.files.result_files import write_results
+from allocenv.evaluation.report.curves import read_training
 from allocenv.evaluation.report.html import SavedEvaluation
 from allocenv.evaluation.report.merging import merge_comparable
 from allocenv.utils.processes.task_cache import SHARD_FORMAT, ResultCache
@@ -40,6 +42,32 @@ def test_compare_finds_the_evaluation_of_its_runs_until_they_train_on(succeeds):
     out = succeeds("compare", "runs")
     assert "has been trained again" in out
     assert "verdict" not in out
+
+
+@pytest.mark.slow
+def test_compare_says_why_it_skips_an_evaluation_that_was_named(succeeds):
+    train()
+    succeeds("evaluate", "runs", "--limit", 2, "--out", "old")
+    train(overrides={"train.total_steps": 800})
+    succeeds("evaluate", "runs", "--limit", 2)
+
+    assert "has been trained again" in succeeds("compare", "old", "runs")
+
+
+@pytest.mark.slow
+def test_the_minutes_of_a_resumed_run_leave_out_its_pause(monkeypatch):
+    train()
+
+    a_day = 24 * 3600
+    now, now_ns = time.time, time.time_ns
+    with monkeypatch.context() as tomorrow:
+        tomorrow.setattr(time, "time", lambda: now() + a_day)
+        tomorrow.setattr(time, "time_ns", lambda: now_ns() + a_day * 10**9)
+        folder = train(overrides={"train.total_steps": 800}).runs[0].folder
+
+    minutes = [point.minutes for point in read_training(folder).evaluations]
+    assert minutes == sorted(set(minutes))
+    assert minutes[-1] < a_day / 60
 
 
 @pytest.mark.slow
