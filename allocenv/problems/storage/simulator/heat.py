@@ -328,7 +328,8 @@ def _coldest_run(
             # What each page loses, and what it takes to move it, including the victims that it displaces in turn.
             worth_us = _worth_us(requests, system, history, settings, state, row, (begin + end) // 2, slower, now)
             worth_us += prices.victim_us[row, slower]
-            move_us = eviction_us(system, device, slower, end - begin) / (end - begin) + prices.eviction_us[row, slower]
+            n_moved = float(end - begin)
+            move_us = eviction_us(system, device, slower, n_moved) / n_moved + prices.eviction_us[row, slower]
 
             score = worth_us + settings.run_weight * move_us
             if score < best_score:
