@@ -11,6 +11,8 @@ from importlib.util import find_spec
 
 import pytest
 
+from tests.support.follow_pages import with_options
+
 MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
 PACKAGES = ("openai", "transformers", "fastapi", "uvicorn", "accelerate")
 PATIENCE_SECONDS = 900  # the first start downloads 270 MB
@@ -111,7 +113,7 @@ def test_a_killed_run_loses_no_logged_sample_and_keeps_its_budget(command, cli, 
     assert "identical" not in out
 
     # With the budget spent, a further run needs no server.
-    assert cli(*arguments, "--url", "http://127.0.0.1:9/v1")[0] == 0
+    assert cli(*with_options(arguments, ["--url", "http://127.0.0.1:9/v1"]))[0] == 0
     assert logged_lines(tmp_path) == after
     assert cli("evaluate", "voting", "--instances", "samples.jsonl", "--against", "index", "--limit", 2)[0] == 0
 
