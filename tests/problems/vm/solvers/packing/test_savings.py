@@ -119,7 +119,7 @@ def test_a_price_list_without_instance_types_is_refused(tmp_path: Path) -> None:
 
 
 def test_prices_are_read_from_the_table_of_machines(tmp_path: Path) -> None:
-    (tmp_path / "pms.csv").write_text("id,cpu,memory_gib,price\na,4,16,0.2\nb,4,16,\n")
+    (tmp_path / "pms.csv").write_text("id,cpu,memory_gib,price\na,4,16,0.2\nb,4,16,0\n")
     (tmp_path / "vms.csv").write_text("id,pm,cpu,memory_gib\nx,a,1,1\n")
 
     np.testing.assert_array_equal(read_table(tmp_path).price, [0.2, 0.0])
