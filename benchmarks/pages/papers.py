@@ -24,7 +24,6 @@ from benchmarks.smollm import report as smollm
 from benchmarks.smollm.runs import MAIN_PAIR, MAIN_RATE, STORED_RUNS, read_runs
 
 FIGURES_FILE = STORED / "task_paper.json"
-TASK_TEST_RESULTS = STORED / "task-members"
 HEADERS = ("", "the paper claims", "our rebuild, in its setting", "with our changes")
 
 
@@ -38,13 +37,10 @@ class Row(NamedTuple):
 
 
 def measure_task_agents() -> dict[str, float]:
-    """Return the net values on the task paper's published instance, and our agent's on the stored test instances."""
+    """Return the net values on the task paper's published instance."""
     agents = {name: name for name in ("task_preassign_sac", "task_preassign")}
     published = allocenv.evaluate("task", agents, against="round_genetic", instances="published", mode="paper")
-
-    n_instances = len(read_results(TASK_TEST_RESULTS).labels)
-    tested = allocenv.evaluate("task/members", against="preassign", limit=n_instances)
-    return _mean_objectives(published) | {"preassign_on_test": _mean_objectives(tested)["preassign"]}
+    return _mean_objectives(published)
 
 
 def table() -> str:
@@ -85,7 +81,8 @@ def _storage_row() -> Row:
 def _task_row() -> Row:
     earned = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))
     assert earned["task_preassign_sac"] < earned["round_genetic"]
-    lead = earned["preassign_on_test"] / _mean_objectives(read_results(TASK_TEST_RESULTS))["round_genetic"] - 1
+    tested = _mean_objectives(read_results(STORED / "task-members"))
+    lead = tested["preassign"] / tested["round_genetic"] - 1
 
     return Row(
         "[Task allocation](https://arxiv.org/abs/2407.00496)",
