@@ -328,7 +328,7 @@ def _coldest_run(
             # What each page loses, and what it takes to move it, including the victims that it displaces in turn.
             worth_us = _worth_us(requests, system, history, settings, state, row, (begin + end) // 2, slower, now)
             worth_us += prices.victim_us[row, slower]
-            n_moved = float(end - begin)
+            n_moved = float(end - begin)  # with an integer, eviction_us would be compiled a second time
             move_us = eviction_us(system, device, slower, n_moved) / n_moved + prices.eviction_us[row, slower]
 
             score = worth_us + settings.run_weight * move_us
