@@ -30,10 +30,10 @@ def test_choosing_from_a_million_prompts(benchmark, candidates):
     rows = np.arange(N_PROMPTS)
     sources = rng.integers(N_SOURCES, size=N_PROMPTS)
     outcomes = (rng.integers(5, size=N_PROMPTS), np.full(N_PROMPTS, 4), rng.integers(100, 10_000, N_PROMPTS))
-    Allocator(2).choose(1)  # compiles
+    Allocator(2, rule="value_per_token").choose(1)  # compiles
 
     tracemalloc.start()
-    allocator = Allocator(N_PROMPTS, sources)
+    allocator = Allocator(N_PROMPTS, sources, rule="value_per_token")
     for part in np.split(rows, 100):
         allocator.observe_groups(part, *(column[part] for column in outcomes))
     arguments = (BATCH_SIZE, rows if candidates == "all" else None)

@@ -126,7 +126,7 @@ def test_an_evaluation_compares_the_log_with_its_simulation(cli, tmp_path):
     assert "log.csv has the rollouts of 2 passes" in text
     assert re.search("mixed in 25% of its groups, and in 2[4-6]% in the simulation", text)
     assert text.count("overrates the methods that select prompts") == 1
-    assert "try Allocator(rule='retry') first" in text
+    assert "try Allocator's default rule, retry, first" in text
 
 
 def test_the_sources_of_data_are_listed(cli):

@@ -38,7 +38,7 @@ CAPTION = (
 
 NON_SELECTING_METHODS = {*EQUAL_GROUP_SIZES, *UNEQUAL_GROUP_RULES, "random"}
 SELECTION_CAUTION = Note(
-    "try Allocator(rule='retry') first, which this simulation cannot express. In real training of a small "
+    "try Allocator's default rule, retry, first, which this simulation cannot express. In real training of a small "
     "language model, it learned faster than equal groups of 3, and those were at least as good as selecting prompts. "
     "A simulated log overrates the methods that select prompts.",
     Weight.CAUTION,

@@ -2,11 +2,13 @@
 
     allocator = Allocator(len(dataset))
     for step in range(n_steps):
-        rows = allocator.choose(256)              # 256 prompts, each repeated once per rollout
+        rows = allocator.choose(256)              # the first round of 256 x 3 rollouts
         ... generate and reward one rollout for each of the rows ...
-        allocator.observe(rows, rewards, tokens)
+        retried = allocator.retry(rows, rewards)  # the second round
+        ... generate and reward those too ...
+        allocator.observe([*rows, *retried], [*rewards, *more_rewards])
 
-With `rule="retry"`, a step has a second round of rollouts, which `Allocator.retry` returns.
+The other rules, such as `rule="shuffle"`, need only one round.
 See `tools/budget/trainers` for TRL and verl, and docs/tools/allocator.md for the guide.
 
 The allocator can be installed without most of allocenv's dependencies, so this module must not import msgspec, SciPy,
@@ -31,11 +33,11 @@ from allocenv.problems.budget.observation import SLOT_FEATURES, describe_prompt
 from allocenv.problems.budget.readers.correctness import Groups, RewardScale, summarise_groups
 from allocenv.problems.budget.reward import DEFAULT_REPEAT_DISCOUNT, MIN_GROUP
 from allocenv.problems.budget.solvers.knapsack_rl import MAX_ROLLOUTS, knapsack_rl
+from allocenv.problems.budget.solvers.retry import FIRST_ROLLOUTS, RetryRule
 from allocenv.problems.budget.solvers.value_per_token import TUNED_RULE
 from allocenv.tools.budget.allocator import serialization, validation
 from allocenv.tools.budget.allocator.agent_ranking import agent_priorities, load_agent
 from allocenv.tools.budget.allocator.diagnosis import Diagnosis, OutcomeCounts
-from allocenv.tools.budget.allocator.retry import FIRST_ROLLOUTS, RetryRule
 from allocenv.tools.budget.allocator.selection import ShuffledRows, SourceQuotas
 from allocenv.tools.budget.allocator.serialization import SavedState
 from allocenv.tools.budget.allocator.shuffling_estimate import ShufflingEstimate, mixed_chances
@@ -45,7 +47,7 @@ VALUE_PER_TOKEN = "value_per_token"
 KNAPSACK_RL = "knapsack_rl"
 SHUFFLE = "shuffle"
 RETRY = "retry"
-RULES = (VALUE_PER_TOKEN, SHUFFLE, KNAPSACK_RL, RETRY)
+RULES = (RETRY, SHUFFLE, VALUE_PER_TOKEN, KNAPSACK_RL)
 
 DEFAULT_GROUP_SIZE = 3  # the most value per rollout, for nearly any success rate
 DEFAULT_MIN_SHARE = 0.5
@@ -58,12 +60,9 @@ MALFORMED_STATE_ERRORS = (KeyError, TypeError, AttributeError, IndexError, json.
 class Allocator:
     """Chooses the prompts of each batch from a data set, and learns from their rewards and lengths.
 
-    Prompts are the rows 0, 1, 2, ... of the data set. By default, the allocator looks at the next rows of a shuffled
-    order, one for each rollout of the batch, and takes those with the highest expected value per token. A prompt that
-    was never tried is judged by its source, so this also works on a data set too large for any prompt to return.
-
-    The rule `retry` trained the better model in our benchmark. It is not the default because it needs a second round of
-    generation in each step: call `choose`, then `retry`, and then `observe` with the rollouts of both.
+    Prompts are the rows 0, 1, 2, ... of the data set. The default rule, `retry`, trained the best model in our
+    benchmark. It generates twice in each step: call `choose`, then `retry`, and then `observe` with the rollouts of
+    both. If your trainer generates only once, start with `rule="shuffle"`, which no other such rule has beaten there.
 
     Args:
         n_prompts: the size of the data set.
@@ -72,12 +71,13 @@ class Allocator:
             learned about them, and a batch avoids taking two of them. A saved state fits only the same ids in the same
             order.
         group_size: the rollouts per chosen prompt. With `retry`, a step has as many rollouts as such groups would.
-        rule: `value_per_token` chooses prompts for equal groups. `retry` gives each prompt two rollouts, and spends the
-            rest of the step on those that failed both. `shuffle` takes all prompts in turn, as a plain data loader
-            does, and is the baseline to compare with. `knapsack_rl` (arXiv 2509.25849) also takes them in turn, but
-            gives them unequal groups, whose mean is `group_size`.
-        agent: an agent for `budget` that ranks the prompts in place of the heuristic: anything that `allocenv.load`
-            accepts. It needs the full installation.
+        rule: by default `retry`, which gives each prompt two rollouts, and spends the rest of the step on those that
+            failed both. `shuffle` takes all prompts in turn, as a plain data loader does, and is the baseline to
+            compare with. `value_per_token` looks at the next rows of a shuffled order, one for each rollout, and gives
+            equal groups to those with the highest expected value per token. `knapsack_rl` (arXiv 2509.25849) takes all
+            prompts in turn, but gives them unequal groups, whose mean is `group_size`.
+        agent: an agent for `budget` that ranks the prompts in place of `value_per_token`, which is then the default
+            rule: anything that `allocenv.load` accepts. It needs the full installation.
         min_share: every source gets at least this fraction of the prompts that it would get at random; by default
             half. With 0, the hardest sources may get none. Not with `retry`, which sets the sources' shares itself.
         seed: determines the shuffled order. Allocators with the same arguments and observations choose the same rows.
@@ -93,20 +93,22 @@ class Allocator:
         *,
         ids: ArrayLike | None = None,
         group_size: int = DEFAULT_GROUP_SIZE,
-        rule: str = VALUE_PER_TOKEN,
+        rule: str | None = None,
         agent: object = None,
         min_share: float | None = None,
         seed: int = 0,
     ) -> None:
         self.n_prompts = validation.whole_number("n_prompts", n_prompts, 1)
         self.group_size = validation.whole_number("group_size", group_size, MIN_GROUP, MAX_ROLLOUTS)
+        if rule is None:
+            rule = RETRY if agent is None else VALUE_PER_TOKEN
         self.rule = rule
         if rule not in RULES:
             raise UserError(f"Expected a rule, one of {', '.join(RULES)}; got {rule!r}.")
         if agent is not None and rule != VALUE_PER_TOKEN:
             raise UserError(f"Expected either an agent or the rule {rule}, got both.")
         if min_share is not None and rule == RETRY:
-            raise UserError("Expected no min_share with the rule retry, which sets the shares of the sources itself.")
+            raise _refused_by(RETRY, "min_share", "sets the shares of the sources itself")
         min_share = DEFAULT_MIN_SHARE if min_share is None else min_share
         if not 0 <= min_share <= 1:
             raise UserError(f"Expected min_share from 0 to 1, got {min_share}.")
@@ -153,13 +155,16 @@ class Allocator:
         """
         self._require_no_open_step("choose")
         if max_tokens is not None and self.rule in (KNAPSACK_RL, RETRY):
-            raise UserError(f"Expected no max_tokens with {self.rule}, which counts rollouts.")
+            raise _refused_by(self.rule, "max_tokens", "counts rollouts")
         if max_tokens is not None and not max_tokens > 0:
             raise UserError(f"Expected max_tokens above 0, got {max_tokens}.")
 
+        if self.rule != SHUFFLE and self._stats["rollouts"] == 0:
+            self._diagnosis.count_unobserved_batch()
+
         if self._retry_rule is not None:
             if candidates is not None:
-                raise UserError("Expected no candidates with retry, which takes the prompts of each source in turn.")
+                raise _refused_by(RETRY, "candidates", "takes the prompts of each source in turn")
             n_rollouts = validation.whole_number("n_groups", n_groups, 1) * self.group_size
             return self._retry_rule.first_round(n_rollouts, self.group_size if self._is_shuffling else None)
 
@@ -192,8 +197,8 @@ class Allocator:
         """Return the row of each rollout of the step's second round. It is empty unless the rule is `retry`.
 
         The two rounds add up to `n_groups * group_size` rollouts. The second is spread evenly over the prompts that
-        have only wrong answers so far, or over all prompts if there are none such. A prompt's rollouts from both rounds
-        form one group, in the update and in `observe`. The state is unchanged on error.
+        have only wrong answers so far, up to 32 rollouts for each, and the other prompts share any surplus. A prompt's
+        rollouts from both rounds form one group, in the update and in `observe`. The state is unchanged on error.
 
         Args:
             rows: what `choose` has returned, in any order, [T].
@@ -420,6 +425,8 @@ class Allocator:
         seed, epoch, position, is_shuffling = json.loads(str(state["progress"]))
         stats = dict(json.loads(str(state["stats"])))
         retry_rule = None if self._retry_rule is None else self._retry_rule.restored(state)
+        if retry_rule is not None:
+            retry_rule.prompts = validation.rows(retry_rule.prompts, self.n_prompts)
 
         self._loader = ShuffledRows(self.n_prompts, seed, epoch, position)
         self._beliefs = beliefs
@@ -441,7 +448,8 @@ class Allocator:
         if self._retry_rule is not None and len(self._retry_rule.prompts) > 0:
             raise UserError(
                 f"Expected the second round before {method}: call retry(rows, rewards) with the rows that choose has "
-                "returned, and generate the rows that it returns too."
+                "returned, and generate the rows that it returns too. If your trainer generates only once in a step, "
+                'create the allocator with rule="shuffle".'
             )
 
     def _success_rates(self, rows: LongArray, rewards: Array) -> Array:
@@ -534,6 +542,11 @@ def _record_groups(
     for i in range(len(rows)):
         if n_rollouts[i] > 0:
             record_group(beliefs, row, rows[i], n_correct[i], n_rollouts[i], tokens[i])
+
+
+def _refused_by(rule: str, argument: str, reason: str) -> UserError:
+    advice = f'Leave it out, or choose rule="{SHUFFLE}" or rule="{VALUE_PER_TOKEN}"'
+    return UserError(f"Expected no {argument} with the rule {rule}, which {reason}. {advice}.")
 
 
 def _malformed_state(error: Exception) -> UserError:

@@ -1,4 +1,4 @@
-"""Warnings about rewards from which the allocator cannot learn."""
+"""Warnings about rewards that are missing, or from which the allocator cannot learn."""
 
 import warnings
 from typing import NamedTuple
@@ -8,8 +8,13 @@ import numpy as np
 from allocenv.core import Array, BoolArray
 
 MIN_STREAK = 256  # consecutive groups; a few batches may look wrong by chance
+MIN_UNOBSERVED_BATCHES = 10  # a trainer may ask for a few batches before it has any rewards
 RECENT_ROLLOUTS = 0.5  # a single rollout is discounted to less than this after five further visits
 
+NEVER_OBSERVED = (
+    f"The allocator has chosen {MIN_UNOBSERVED_BATCHES} batches, but observe has never been called, so it cannot learn "
+    "from the rewards. Call observe(rows, rewards) with all rollouts of each step."
+)
 SINGLE_ROLLOUTS = (
     "Every group of this batch has a single rollout, which gives no gradient, so prompts are chosen at random until "
     "there are larger groups. Report all rollouts of a prompt in one call, and under the same row."
@@ -60,10 +65,17 @@ class Diagnosis:
     """Watches the batches of a run, and gives each warning once."""
 
     def __init__(self) -> None:
+        self._n_unobserved_batches = 0
         self._noisy_streak = 0
         self._no_correct = MissingOutcome()
         self._no_wrong = MissingOutcome()
         self._given_warnings: set[str] = set()
+
+    def count_unobserved_batch(self) -> None:
+        """Count a batch that is chosen before any rollout has been observed."""
+        self._n_unobserved_batches += 1
+        if self._n_unobserved_batches == MIN_UNOBSERVED_BATCHES:
+            warnings.warn(NEVER_OBSERVED, stacklevel=3)
 
     def check(self, batch: OutcomeCounts, earlier: OutcomeCounts, is_noisy: bool, has_only_singles: bool) -> None:
         """Look at the rollouts of a batch's groups, and at the discounted earlier ones of their prompts."""

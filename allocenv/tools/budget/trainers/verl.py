@@ -35,7 +35,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from allocenv.tools.budget.allocator.allocator import KNAPSACK_RL, RETRY, Allocator
+from allocenv.tools.budget.allocator.allocator import KNAPSACK_RL, RETRY, VALUE_PER_TOKEN, Allocator
 from allocenv.tools.budget.allocator.serialization import STATE_FILE
 from allocenv.utils.errors import UserError
 
@@ -56,7 +56,8 @@ class ChosenPrompts(_Trainer):  # type: ignore[misc]
     Set the first two attributes in your subclass.
 
     Attributes:
-        allocator_options: keyword arguments of `Allocator`, such as `ids`, `min_share` or `rule`.
+        allocator_options: keyword arguments of `Allocator`, such as `ids`, `min_share` or `rule`. Here, the
+            default rule is `value_per_token`.
         correctness: the entry of the reward function's result that defines success, such as `acc`. By default, it is
             the score on which GRPO trains. Set it if that score has large terms besides correctness.
         allocator: the allocator, once the data has been loaded.
@@ -86,7 +87,7 @@ class ChosenPrompts(_Trainer):  # type: ignore[misc]
         # A custom data set may have no data frame.
         dataframe = getattr(self.train_dataset, "dataframe", None)
         sources = None if dataframe is None else list(dataframe["data_source"])
-        options = {"seed": self.config.data.get("seed") or 0, **self.allocator_options}
+        options = {"rule": VALUE_PER_TOKEN, "seed": self.config.data.get("seed") or 0, **self.allocator_options}
         group_size = self.config.actor_rollout_ref.rollout.n
         self.allocator = Allocator(len(self.train_dataset), sources, group_size=group_size, **options)
 

@@ -1,6 +1,7 @@
 """The rule `retry` in a simulated training loop: its two rounds, the sources' shares, and its saved state."""
 
 import json
+import math
 
 import numpy as np
 import pytest
@@ -38,8 +39,13 @@ def all_rows(steps):
 def assert_failed_prompts_share_the_second_round(rows, is_correct, retried):
     failed = (set(rows) - set(rows[is_correct])) or set(rows)
     counts = [np.count_nonzero(retried == row) for row in failed]
-    assert sum(counts) == len(retried)
+    other_counts = [np.count_nonzero(retried == row) for row in set(rows) - failed]
+    assert sum(counts) + sum(other_counts) == len(retried)
     assert max(counts) - min(counts) <= 1
+
+    # A group exceeds 32 only if an even division would, and the others get rollouts only once the failed have 32.
+    assert 2 + max(counts) <= max(32, 2 + math.ceil(len(retried) / len(set(rows))))
+    assert sum(other_counts) == 0 or 2 + min(counts) >= 32
 
 
 @st.composite
@@ -159,6 +165,41 @@ def test_rollouts_may_come_in_any_order_and_a_prompt_without_rewards_is_not_retr
 
     retried = allocator.retry([3, 2, 1, 0, 3, 2, 1, 0], [0, None, None, 1, 0, 0, None, 0])
     assert np.bincount(retried).tolist() == [0, 0, 26, 26]
+
+
+def test_a_lone_failure_gets_a_group_of_32_and_the_other_prompts_share_the_rest():
+    allocator = Allocator(8000)
+    rows = allocator.choose(256)
+    retried = allocator.retry(rows, rows != rows[0])
+
+    _, (failed_size, *other_sizes) = np.unique(np.append(rows, retried), return_counts=True)
+    assert failed_size == 32
+    assert failed_size + sum(other_sizes) == 3 * 256
+    assert max(other_sizes) - min(other_sizes) <= 1
+
+
+def test_it_is_the_default_rule_unless_an_agent_is_given():
+    assert Allocator(600).rule == "retry"
+    assert Allocator(600, agent="value_per_token").rule == "value_per_token"
+
+
+def test_a_loop_with_one_round_is_told_which_rule_it_can_use():
+    allocator = Allocator(600)
+    rows = allocator.choose(8)
+
+    with pytest.raises(UserError, match='rule="shuffle"'):
+        allocator.observe(rows, rows % 2)
+
+
+@pytest.mark.parametrize("rule", ["retry", "value_per_token", "knapsack_rl", "shuffle"])
+def test_a_loop_that_never_observes_gets_one_warning_if_the_rule_needs_the_rewards(rule, recwarn):
+    allocator = Allocator(600, rule=rule)
+    for _ in range(30):
+        rows = allocator.choose(8)
+        allocator.retry(rows, rows % 2)
+
+    assert [warning.filename for warning in recwarn] == ([] if rule == "shuffle" else [__file__])
+    assert all("observe has never been called" in str(warning.message) for warning in recwarn)
 
 
 def test_with_a_noisy_reward_model_it_warns_and_gives_equal_groups():

@@ -2,29 +2,31 @@
 
 1. The first round takes each source's prompts in shuffled order. It takes as many as the budget pays for if those that
    are expected to fail get `PLANNED_ROLLOUTS` in all.
-2. The second round spreads the remaining rollouts evenly over the prompts that did fail.
+2. The second round spreads the remaining rollouts evenly over the prompts that did fail, up to `MAX_GROUP` each. The
+   other prompts share any surplus.
 3. After a warm-up, a source gets rollouts in proportion to its size times p (1 - p), where p is its recent success rate
    in first rounds. A source that is left out drifts back to p = 1/2, so none starves for good.
 
-Like Knapsack RL (arXiv 2509.25849), the rule moves rollouts to hard prompts. But it goes by the outcomes of the current
-step, as Reinforce-Ada does (arXiv 2510.04996), and keeps no history of single prompts.
+The idea of retrying is from DARS (arXiv 2508.13755), AR3PO (arXiv 2509.25808) and Reinforce-Ada (arXiv 2510.04996).
+Unlike Knapsack RL (arXiv 2509.25849), which also moves rollouts to hard prompts, it needs no history of single prompts.
 
 Axes: N rows of the data set, S sources, G prompts of a first round.
 """
 
 import copy
 import json
+import math
+from collections.abc import Mapping
 from typing import NamedTuple
 
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import load_arrays
-from allocenv.tools.budget.allocator import validation
-from allocenv.tools.budget.allocator.serialization import SavedState
 
 FIRST_ROLLOUTS = 2
 PLANNED_ROLLOUTS = 8  # of a prompt that fails the first round; the real number depends on how many do
+MAX_GROUP = 32  # unless the first round has too few prompts to take the step's rollouts
 DISCOUNT = 0.85  # of earlier first rounds, at each step
 WARM_UP_STEPS = 12  # in which the sources get rollouts in proportion to their sizes
 PRIOR_SUCCESS_RATE = 0.5  # counts as much as one prompt
@@ -107,13 +109,20 @@ class RetryRule:
             if not success_rates.all():
                 retried = retried[success_rates == 0]
 
-        rows = np.resize(self._generator(round_number=2).permutation(retried), self._n_left)
+        room = len(retried) * (MAX_GROUP - FIRST_ROLLOUTS)
+        even_share = math.ceil(self._n_left * len(retried) / len(self.prompts))
+        n_retries = min(self._n_left, max(room, even_share))
+
+        rng = self._generator(round_number=2)
+        retries = np.resize(rng.permutation(retried), n_retries)
+        surplus = np.resize(rng.permutation(np.setdiff1d(self.prompts, retried)), self._n_left - n_retries)
+
         self._n_steps += 1
         self._n_left = 0
         self.prompts = self.prompts[:0]
-        return np.sort(rows)
+        return np.sort(np.concatenate([retries, surplus]))
 
-    def arrays(self) -> SavedState:
+    def arrays(self) -> dict[str, Array | str]:
         """Return a copy of the state."""
         return {
             "retry.progress": json.dumps([self._seed, self._n_steps, self._n_left]),
@@ -121,11 +130,11 @@ class RetryRule:
             **{f"retry.{name}": array.copy() for name, array in self._records._asdict().items()},
         }
 
-    def restored(self, state: SavedState) -> "RetryRule":
+    def restored(self, state: Mapping[str, Array | str]) -> "RetryRule":
         """Return a rule for the same data set that continues from a state. This one is unchanged."""
         rule = copy.copy(self)
         rule._seed, rule._n_steps, rule._n_left = json.loads(str(state["retry.progress"]))
-        rule.prompts = validation.rows(state["retry.prompts"], len(self._source))
+        rule.prompts = np.array(state["retry.prompts"])
         rule._records = SourceRecords._make(map(np.empty_like, self._records))
         load_arrays(rule._records, {name: np.asarray(state[f"retry.{name}"]) for name in SourceRecords._fields})
         return rule
