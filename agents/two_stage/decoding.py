@@ -20,6 +20,7 @@ from allocenv.core.batch import Batch
 from allocenv.core.graph.graph import GRAPH, Graph
 from allocenv.core.observation import FEATURE_KEYS
 from allocenv.core.problem.episode import EpisodeProblem
+from allocenv.core.solving.compiled import CompilablePolicy, CompiledNetwork
 from allocenv.wrappers.conversion import from_dict
 from allocenv.wrappers.spaces import PLACEMENT
 from allocenv.wrappers.two_step import NO_CHOICE
@@ -128,9 +129,13 @@ class TwoStagePolicy:
 
         return Scores(scorer.slot_logits(obs), placement_logits, scorer.values)
 
-    def compiled_network(self, sizes: Sizes) -> FrozenNetwork | None:
-        """Return the network if it is the built-in one, and the policy takes its most likely actions."""
-        return self.network if self.rng is None and isinstance(self.network, FrozenNetwork) else None
+    def compiled_network(self, sizes: Sizes) -> CompiledNetwork | None:
+        """Return the network's compiled form if it has one, and the policy takes its most likely actions."""
+        if self.rng is not None:
+            return None
+        if isinstance(self.network, CompilablePolicy):
+            return self.network.compiled_network(sizes)
+        return self.network if isinstance(self.network, FrozenNetwork) else None
 
     def _pick(self, logits: FloatArray, top_k: int, problem: Problem) -> IntArray:
         """Choose one option per row, [B]. With a generator, all rows but the first sample from the `top_k` options."""

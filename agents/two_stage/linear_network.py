@@ -12,6 +12,8 @@ from torch import Tensor, nn
 
 from allocenv.agents.nn.layers import DEFAULT_WIDTH
 from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, Widths
+from allocenv.agents.two_stage.compiled.linear import with_rule
+from allocenv.agents.two_stage.decoding import Decodable
 
 DEFAULT_SCALE = 15.0  # from 5 to 25, the validation scores of three tasks were much the same
 
@@ -71,6 +73,9 @@ class LinearNetwork(BaseTwoStageNetwork):
         summary = [_mean_of_rows(encoding["slots"]), _mean_of_rows(encoding["bins"]), encoding["context"]]
         values: Tensor = self.critic(torch.cat(summary, dim=1))[:, 0]
         return values
+
+    def for_decoding(self) -> Decodable:
+        return with_rule(self, super().for_decoding())
 
 
 def _mean_of_rows(features: Tensor) -> Tensor:

@@ -14,7 +14,8 @@ def reference_action(rule, batch, row):
 
     slots = obs.slot_mask.argmax(axis=1).astype(np.int32)  # any legal ones for the other rows
     slots[row] = slot
-    target_scores = np.repeat(bins @ rule.target, batch.problem.sizes.variants)
+    target = rule.target + (obs.slots[row, slot] @ rule.products if rule.products.size else 0.0)
+    target_scores = np.repeat(bins @ target, batch.problem.sizes.variants)
     placement_scores = batch.placement_features(slots)[row] @ rule.placement + target_scores
     placement = np.where(batch.placement_mask(slots)[row], placement_scores, -np.inf).argmax()
     return [slot, placement]

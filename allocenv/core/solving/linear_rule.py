@@ -5,7 +5,7 @@ It sees only what an agent sees. `python -m benchmarks.tuning.linear_rules` find
 Shapes: B rows, S slots, N bins, L placements; F, G and P features of a slot, a bin and a placement.
 """
 
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -16,7 +16,7 @@ from allocenv.core.batch import Batch
 from allocenv.core.observation import NO_BIN, Observation, Sizes
 from allocenv.core.solving.compiled import Chooser, LiveObservation
 from allocenv.core.types import BoolArray, FloatArray, IntArray
-from allocenv.jit import kernel
+from allocenv.jit import direct, kernel
 
 
 class LinearRule(NamedTuple):
@@ -29,17 +29,18 @@ class LinearRule(NamedTuple):
     holder: FloatArray  # [G]  of the bin that holds the slot's item
     placement: FloatArray  # [P]
     target: FloatArray  # [G]  of the bin that the placement is in
+    products: FloatArray = np.zeros((0, 0), np.float32)  # [F, G]  of the slot's features with that bin's
 
     def __call__(self, batch: Batch) -> IntArray:
         """Return one action per row, [B, 2]."""
         obs = batch.observe()
         rows = range(batch.n)
-        slots = np.array([_best_slot(self.slot, self.holder, obs, row) for row in rows], np.int32)
+        slots = np.array([_best_slot(self, obs, row) for row in rows], np.int32)
 
         features = batch.placement_features(slots)
         mask = batch.placement_mask(slots)
         placements = [
-            _best_placement(self.placement, self.target, obs.bins[row], features[row], mask[row]) for row in rows
+            _best_placement(self, obs.slots[row, slots[row]], obs.bins[row], features[row], mask[row]) for row in rows
         ]
         return np.column_stack([slots, placements]).astype(np.int32)
 
@@ -49,14 +50,7 @@ class LinearRule(NamedTuple):
 
     def chooser(self, live: LiveObservation) -> Chooser:
         """Bind the rule to an observation."""
-        obs, masks, features = live
-        bins = obs.bins[0]
-
-        def choose() -> tuple[int, int]:
-            slot = _best_slot(self.slot, self.holder, obs, 0)
-            return slot, _best_placement(self.placement, self.target, bins, features[slot], masks[slot])
-
-        return choose
+        return partial(direct(best_action, self, live), self, live)
 
 
 @cache
@@ -66,16 +60,24 @@ def read_linear_rule(file: Path) -> LinearRule:
 
 
 @kernel
-def _best_slot(slot_weights: FloatArray, holder_weights: FloatArray, obs: Observation, row: int) -> int:
+def best_action(rule: LinearRule, live: LiveObservation) -> tuple[int, int]:
+    """Return the rule's slot and placement."""
+    obs, masks, features = live
+    slot = _best_slot(rule, obs, 0)
+    return slot, _best_placement(rule, obs.slots[0, slot], obs.bins[0], features[slot], masks[slot])
+
+
+@kernel
+def _best_slot(rule: LinearRule, obs: Observation, row: int) -> int:
     best_slot = 0
     best_score = -np.inf
 
     for slot in range(obs.slot_mask.shape[1]):
         if not obs.slot_mask[row, slot]:
             continue
-        score = _weighted_sum(slot_weights, obs.slots[row, slot])
+        score = _weighted_sum(rule.slot, obs.slots[row, slot])
         if obs.slot_bin[row, slot] != NO_BIN:
-            score += _weighted_sum(holder_weights, obs.bins[row, obs.slot_bin[row, slot]])
+            score += _weighted_sum(rule.holder, obs.bins[row, obs.slot_bin[row, slot]])
         if score > best_score:
             best_slot = slot
             best_score = score
@@ -83,10 +85,8 @@ def _best_slot(slot_weights: FloatArray, holder_weights: FloatArray, obs: Observ
 
 
 @kernel
-def _best_placement(
-    placement_weights: FloatArray, target_weights: FloatArray, bins: FloatArray, features: FloatArray, mask: BoolArray
-) -> int:
-    """Return the best placement of one slot, given the bins [N, G], and its features [L, P] and mask [L]."""
+def _best_placement(rule: LinearRule, slot: FloatArray, bins: FloatArray, features: FloatArray, mask: BoolArray) -> int:
+    """Return the best placement of a slot [F], given the bins [N, G], and its features [L, P] and mask [L]."""
     n_variants = len(mask) // len(bins)
     best_placement = 0
     best_score = -np.inf
@@ -94,8 +94,12 @@ def _best_placement(
     for placement in range(len(mask)):
         if not mask[placement]:
             continue
-        score = _weighted_sum(placement_weights, features[placement])
-        score += _weighted_sum(target_weights, bins[placement // n_variants])
+
+        target = bins[placement // n_variants]
+        score = _weighted_sum(rule.placement, features[placement]) + _weighted_sum(rule.target, target)
+        for column in range(len(rule.products)):
+            score += slot[column] * _weighted_sum(rule.products[column], target)
+
         if score > best_score:
             best_placement = placement
             best_score = score

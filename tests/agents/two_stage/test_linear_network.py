@@ -1,10 +1,16 @@
 """The linear policy scores each choice by a weighted sum of its own features and those of its bin."""
 
+import numpy as np
 import pytest
 import torch
 
+import allocenv
+from allocenv.agents.two_stage import TwoStagePolicy
 from allocenv.agents.two_stage.base_network import Widths
 from allocenv.agents.two_stage.linear_network import LinearNetwork
+from allocenv.core.batch import Batch
+from allocenv.heuristics import random_legal
+from tests.support.training import SMALL_PARAMS
 
 N_BINS = 3
 N_VARIANTS = 2
@@ -53,3 +59,37 @@ def test_the_features_of_a_single_slot_can_decide_its_placement():
     torch.optim.SGD(network.parameters(), lr=0.1).step()
 
     assert logits().argmax(dim=1).tolist() == best_devices.tolist()
+
+
+@pytest.mark.parametrize("name", ["budget/rounds", "storage", "storage/migration"])
+@torch.no_grad()
+def test_its_compiled_rule_takes_its_most_likely_actions(name):
+    problem = allocenv.make_problem(name, **SMALL_PARAMS[name.removesuffix("/migration")])
+    network = LinearNetwork(Widths.of(problem.sizes))
+    generator = torch.Generator().manual_seed(0)
+    batch = Batch(problem, 4, seed=0)
+    batch.reset()
+    random_policy = random_legal(np.random.default_rng(0))
+
+    for _ in range(20):
+        for weights in network.parameters():
+            weights.normal_(generator=generator)
+        policy = TwoStagePolicy(network.for_decoding())
+
+        np.testing.assert_array_equal(policy.compiled_network(problem.sizes)(batch), policy(batch))
+        batch.step(random_policy(batch))
+
+
+def test_a_changed_network_has_no_compiled_rule():
+    class Negated(LinearNetwork):
+        def placement_logits(self, *arguments):
+            return -super().placement_logits(*arguments)
+
+    sizes = allocenv.make_problem("budget/rounds").sizes
+
+    def rule_of(network_class, sizes_at_hand):
+        return TwoStagePolicy(network_class(Widths.of(sizes)).for_decoding()).compiled_network(sizes_at_hand)
+
+    assert rule_of(LinearNetwork, sizes) is not None
+    assert rule_of(LinearNetwork, sizes._replace(slot_features=9)) is None
+    assert rule_of(Negated, sizes) is None

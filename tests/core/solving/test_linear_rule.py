@@ -15,7 +15,8 @@ SMALL_MIGRATION = {"mode": "migration", "source": "workstation", "episode": 200,
 
 def random_rule(sizes, rng):
     widths = (sizes.slot_features, sizes.bin_features, sizes.placement_features, sizes.bin_features)
-    return LinearRule(*(rng.normal(size=width).astype(np.float32) for width in widths))
+    shapes = (*widths, (sizes.slot_features, sizes.bin_features))
+    return LinearRule(*(rng.normal(size=shape).astype(np.float32) for shape in shapes))
 
 
 @pytest.mark.parametrize(
