@@ -72,7 +72,7 @@ NAVIGATION = {
         "docs/results/classical",
         "docs/results/sb3",
         "docs/results/other_settings",
-        *(f"{TITLES[name]} <docs/results/{name}>" for name in REGISTRY),
+        *(f"{TITLES[name]} <docs/results/{name}>" for name in REGISTRY if "/" not in name),
         "Notebook: the papers <notebooks/07_reproduce_the_papers>",
         "Scripts behind the figures <benchmarks/README>",
     ],
@@ -94,7 +94,8 @@ def write_generated_pages(app):
     (folder / "command_line.md").write_text(command_line_page(), encoding="utf-8")
 
     for name in REGISTRY:
-        page = environment_page(name, picture=f"/docs/pictures/episode_{name}.png")
+        page = environment_page(name, picture=f"/docs/pictures/episode_{name.replace('/', '_')}.png")
+        (folder / name).parent.mkdir(exist_ok=True)
         (folder / f"{name}.md").write_text(page, encoding="utf-8")
 
 

@@ -25,6 +25,7 @@ SCENES = {
     "task": ("task_two_stage", {}, 1, 12),
     "missions": ("missions_two_stage", {"preset": "heteromrta"}, 1, 15),
     "budget": ("budget_two_stage", {}, 1, 877),
+    "budget/rounds": ("budget_rounds", {}, 1, 4000),
     "voting": ("voting_two_stage", {}, 2, 97),
 }
 
@@ -49,7 +50,7 @@ def main() -> None:
     for problem, (agent_name, params, seed, n_decisions) in SCENES.items():
         env = next(islice(play(problem, agent_name, params, seed), n_decisions, None))
         picture = Image.fromarray(env.render()).quantize(N_COLOURS)
-        picture.save(PICTURES / f"episode_{problem}.png", optimize=True)
+        picture.save(PICTURES / f"episode_{problem.replace('/', '_')}.png", optimize=True)
 
     episode = play("vm", "vm_two_stage", SMALL_CLUSTER, CLUSTER_SEED)
     frames = [env.render() for env in islice(episode, 1 + N_ANIMATED_MOVES)]

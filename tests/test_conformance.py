@@ -11,7 +11,7 @@ import pytest
 import typer
 
 import allocenv
-from allocenv.agents.config import RunConfig, config_names, configs_for_problem
+from allocenv.agents.config import RunConfig, configs_for_problem
 from allocenv.agents.config.train import N_EVALUATIONS
 from allocenv.agents.training.loop import QUIET, train
 from allocenv.agents.training.validation import Validation
@@ -147,7 +147,7 @@ print(json.dumps([*sys.modules, *opened]))
 """
     output = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout
 
-    forbidden = (f"allocenv.problems.{name}.solvers", "allocenv.agents", "agents/pretrained")
+    forbidden = (f"allocenv.problems.{name.replace('/', '.')}.solvers", "allocenv.agents", "agents/pretrained")
     assert [item for item in json.loads(output) if any(part in item for part in forbidden)] == []
 
 
@@ -225,7 +225,7 @@ def test_any_agent_can_be_named_without_writing_a_config(name, agent):
 @every_problem
 def test_a_problem_alone_names_its_two_stage_agent_and_maskable_ppo_has_a_config_too(name):
     assert RunConfig.load(name) == RunConfig.load(f"{name}/two_stage")
-    assert {f"{name}/two_stage", f"{name}/maskable_ppo"} <= set(config_names())
+    assert {"two_stage", "maskable_ppo"} <= set(configs_for_problem(name).values())
 
 
 @every_problem

@@ -43,6 +43,7 @@ SHORT_EPISODES = {
     "task/members": {"step_limit": 20},
     "missions": {},
     "budget": {"passes": 0.25},
+    "budget/rounds": {"updates": 2},
     "voting": {"budget": 2},
 }
 
@@ -83,7 +84,12 @@ def write_input(problem, path, seed=0):
     if name in ("budget", "voting"):
         return (own_inputs.write_log if name == "budget" else own_inputs.write_samples)(path, seed=seed)
 
-    writers = {"vm": own_inputs.write_clusters, "task": own_inputs.write_task_files, "missions": own_inputs.write_days}
+    writers = {
+        "vm": own_inputs.write_clusters,
+        "task": own_inputs.write_task_files,
+        "missions": own_inputs.write_days,
+        "budget/rounds": own_inputs.write_runs,
+    }
     return writers[name](path, range(10 * seed, 10 * seed + 6))
 
 

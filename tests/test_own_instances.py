@@ -59,7 +59,7 @@ def evaluate_naive(name, **options):
 
 @every_problem
 def test_a_list_gives_just_its_instances(name):
-    instances = draw(getattr(variants, name).generate, 3)
+    instances = draw(variants.of(name).generate, 3)
     problem = allocenv.make_problem(name, source=instances)
 
     allocenv.make_vec(problem, 8).reset(seed=0)
@@ -75,7 +75,7 @@ def test_a_function_gives_all_instances_and_holds_some_out(name):
     generated = []
 
     def generate(rng):
-        generated.append(getattr(variants, name).generate(rng))
+        generated.append(variants.of(name).generate(rng))
         return generated[-1]
 
     problem = allocenv.make_problem(name, source=generate)
@@ -93,7 +93,7 @@ def test_a_function_gives_all_instances_and_holds_some_out(name):
 
 @pytest.mark.parametrize(("name", "small_params"), [("budget", {"prompts": 4}), ("voting", {"questions": 2})])
 def test_instances_may_be_larger_than_the_sizes_in_a_config(name, small_params):
-    problem = allocenv.make_problem(name, source=getattr(variants, name).generate, **small_params)
+    problem = allocenv.make_problem(name, source=variants.of(name).generate, **small_params)
     allocenv.check_problem(problem, episodes=1)
 
 
@@ -156,7 +156,7 @@ def test_a_stored_set_does_not_silently_replace_a_built_in_source(name, source):
 @pytest.mark.slow
 @every_problem
 def test_a_run_on_a_function_resumes_and_reloads(name):
-    overrides = SHORT_TRAINING | {"source": f"{MODULE}:{name}.generate", "train.learning_rate_decay": False}
+    overrides = SHORT_TRAINING | {"source": f"{variants.path_of(name)}.generate", "train.learning_rate_decay": False}
 
     def train(n_steps, run_name):
         changes = {"train.total_steps": n_steps, "name": run_name}

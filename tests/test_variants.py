@@ -51,10 +51,11 @@ def objectives(results, method):
 
 @pytest.mark.parametrize("config", [*REGISTRY, *config_names(), "vm/stable_baselines3:DQN"])
 def test_a_subclass_keeps_the_recipe(config):
-    name, slash, rest = config.partition("/")
-    variant = f"{MODULE}:{name}.Same"
+    name = max((name for name in REGISTRY if config.startswith(name)), key=len)
+    ending = config.removeprefix(name).replace("_", "/", 1) if "/" in name else config.removeprefix(name)
+    variant = f"{variants.path_of(name)}.Same"
 
-    assert RunConfig.load(variant + slash + rest) == replace(RunConfig.load(config), problem=variant)
+    assert RunConfig.load(variant + ending) == replace(RunConfig.load(config), problem=variant)
 
 
 @pytest.mark.slow
@@ -62,7 +63,7 @@ def test_a_subclass_keeps_the_recipe(config):
 def test_an_empty_subclass_trains_the_same_weights(name):
     for agent in ("two_stage", "maskable_ppo"):
         control = train(f"{name}/{agent}", name)
-        variant = train(f"{MODULE}:{name}.Same/{agent}", name)
+        variant = train(f"{variants.path_of(name)}.Same/{agent}", name)
 
         assert_same_weights(control, variant)
         assert read_baselines(variant) == read_baselines(control)
@@ -86,7 +87,7 @@ def test_list_shows_the_features_and_configs_of_a_variant(cli):
 @pytest.mark.parametrize(("name", "params"), [*((name, {}) for name in REGISTRY), *OTHER_INTERFACES])
 def test_the_hooks_change_the_reward_and_append_features_and_nothing_else(name, params):
     params = SMALL_PARAMS[name] | params
-    problem = pickle.loads(pickle.dumps(getattr(variants, name).Changed(**params)))
+    problem = pickle.loads(pickle.dumps(variants.of(name).Changed(**params)))
     variant = Batch(problem, 3, threads=2)
     control = Batch(allocenv.make_problem(name, **params), 3)
     variant.reset()
@@ -170,7 +171,10 @@ def test_storage_plays_compiled_only_where_that_ignores_nothing():
 @pytest.mark.slow
 @every_problem
 def test_a_variant_shares_a_table_with_its_control(name):
-    configs = {"control": name, "variant": tree_config(f"{MODULE}:{name}.Changed")}  # for its placement features
+    configs = {
+        "control": name,
+        "variant": tree_config(f"{variants.path_of(name)}.Changed"),
+    }  # for its placement features
     runs = {role: train(config, name) for role, config in configs.items()}
     naive, rules = scale_methods(allocenv.make_problem(name))
     options = {"against": [naive, *rules], "limit": 2, "seconds": 0.01}
@@ -251,7 +255,7 @@ def test_an_own_rule_is_a_baseline(against, row):
     ],
 )
 def test_a_method_that_would_be_ignored_is_refused(name, method, advice):
-    variant = type("Mine", (getattr(variants, name).Changed,), {method: lambda self: 0})
+    variant = type("Mine", (variants.of(name).Changed,), {method: lambda self: 0})
 
     with pytest.raises(UserError, match=rf"^Mine\.{method}: .*{advice}"):
         allocenv.make(variant())
@@ -334,4 +338,6 @@ def test_a_wrong_result_of_a_hook_is_named(method, result, message):
 )
 def test_an_agent_that_bypasses_the_hooks_refuses_them(name, config):
     with pytest.raises(UserError, match="computes its own rewards and features"):
-        allocenv.train(f"{MODULE}:{name}.Changed/{config}", overrides=SMALL_PARAMS[name] | {"train.n_eval_episodes": 1})
+        allocenv.train(
+            f"{variants.path_of(name)}.Changed/{config}", overrides=SMALL_PARAMS[name] | {"train.n_eval_episodes": 1}
+        )

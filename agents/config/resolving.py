@@ -47,13 +47,13 @@ def resolve_config(name: str, agent: str | None = None) -> ConfigTables:
     """
     form, named_agent = split_agent(name)
     problem, _ = split_form(form)
-    is_stored = name in config_names() and form == problem
+    is_stored = name in config_names() and "/" not in form
     if not is_stored and problem in PROBLEMS and problem not in REGISTRY and (parent := built_in(PROBLEMS[problem])):
         inherited = resolve_config(parent + name.removeprefix(problem), agent)
         return inherited._replace(tables=with_problem(inherited.tables, problem))
 
     if not is_stored and problem in PROBLEMS and named_agent and not is_agent(named_agent):
-        configs = [config.partition("/")[2] for config in configs_for_problem(problem) if form == problem]
+        configs = [config.partition("/")[2] for config in configs_for_problem(problem) if "/" not in form]
         raise ConfigError.saying(name, describe_unknown_agent(named_agent, configs))
     if is_stored or problem not in PROBLEMS:
         return with_agent(read_config(name), agent)
@@ -83,8 +83,9 @@ def split_agent(name: str) -> tuple[str, str]:
     problem, _, rest = name.partition("/")
     ending, _, agent = rest.partition("/")
 
-    _, form_params = split_form(f"{problem}/{ending}")
-    return (f"{problem}/{ending}", agent) if form_params else (problem, rest)
+    form = f"{problem}/{ending}"
+    _, form_params = split_form(form)
+    return (form, agent) if form_params or form in REGISTRY else (problem, rest)
 
 
 def with_problem(tables: Mapping[str, Any], problem: str) -> dict[str, Any]:
@@ -190,7 +191,7 @@ def _describe_own_ppo(agent: str) -> str:
 
 def _config_name(problem: str, agent: str) -> str:
     """Return the name that the built-in config of an agent has, if there is one."""
-    if problem in REGISTRY:
+    if "/" not in problem:
         return f"{problem}/{agent}"
     return problem if agent == DEFAULT_AGENT else f"{problem}_{agent}"
 

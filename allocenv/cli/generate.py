@@ -53,7 +53,7 @@ def generate_set_command(
     limit: options.InstanceLimit = None,
     set_: options.Params = None,
 ) -> None:
-    """Write an instance set of a problem of your own, for `train` and `evaluate`."""
+    """Write an instance set of this problem or of one of your own, for `train` and `evaluate`."""
     _write_instance_set(context.info_name or "", instances, limit, set_ or [], out)
 
 

@@ -56,3 +56,10 @@ def scramble(bits: np.uint64) -> np.uint64:
     bits ^= bits >> np.uint64(27)
     bits *= np.uint64(0x94D049BB133111EB)
     return bits ^ (bits >> np.uint64(31))
+
+
+@kernel
+def hashed_bits(seed: np.uint64, stream: int, index: int) -> int:
+    """Return 63 random bits: the value at an index of one of a seed's streams. Values can be read in any order."""
+    stream_seed = scramble(seed + np.uint64(stream) * GOLDEN_GAMMA)
+    return np.int64(scramble(stream_seed + np.uint64(index) * GOLDEN_GAMMA) >> np.uint64(1))  # type: ignore[return-value]

@@ -4,6 +4,7 @@ User-defined problems need no entry here. `module:Class` is accepted wherever a 
 the `allocenv.problems` group provides a short name.
 
 A form is a problem with a parameter that changes the decision. It has a name of its own, such as `storage/migration`.
+`budget/rounds` is named like one, but has dynamics of its own, and therefore its own class and entry.
 """
 
 import inspect
@@ -101,6 +102,14 @@ REGISTRY = {
         spec_path="allocenv.problems.budget.spec:SPEC",
         env_name="RolloutBudget-v3",
         summary="Choose the prompts on which a GRPO trainer spends its rollouts.",
+    ),
+    "budget/rounds": BuiltInProblem(
+        title="Reasoning budget in two rounds",
+        class_path="allocenv.problems.budget.rounds.problem:RolloutRounds",
+        spec_path="allocenv.problems.budget.rounds.spec:SPEC",
+        env_name="RolloutRounds-v0",
+        summary="Say how many rollouts each prompt gets, in two rounds.",
+        listed_under="budget",
     ),
     "voting": BuiltInProblem(
         title="Voting",
@@ -240,10 +249,10 @@ def built_in_names() -> list[str]:
 
 def full_name(label: str) -> str:
     """Return a label such as `vm` or `storage/migration` with the title of its problem, if that is built in."""
-    name, *details = re.split(r"[/-]|: | (?=\[)", label, maxsplit=1)
-    if name not in REGISTRY:
-        return label
-    return ", ".join([REGISTRY[name].title, *details])
+    for name in sorted(REGISTRY, key=len, reverse=True):
+        if match := re.fullmatch(rf"{name}(?:(?:[/-]|: | (?=\[))(.*))?", label, re.DOTALL):
+            return ", ".join(filter(None, [REGISTRY[name].title, match[1]]))
+    return label
 
 
 def usual_order(name: str) -> int:

@@ -37,9 +37,11 @@ def train(
     """Train from the pretrained model on half of the questions. Return the results on the others, and the log."""
     start_time = time.process_time()
     pool, held_out = split(questions, run.seed)
-    sampler = make_sampler(
-        run.method, questions.kinds[pool], run.seed, lambda rows: measure(policy, questions, pool[rows])[0]
-    )
+
+    def success_rates(rows: LongArray) -> Array:
+        return measure(policy, questions, pool[rows])[0]
+
+    sampler = make_sampler(run.method, questions.kinds[pool], run.seed, n_steps, n_rollouts, success_rates)
 
     generator = torch.Generator().manual_seed(run.seed)
     parameters = policy.reset(generator)

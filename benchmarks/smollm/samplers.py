@@ -1,12 +1,19 @@
 """The methods that the benchmark compares. Each chooses the prompts of a batch, with the interface of `Allocator`."""
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Protocol
 
 import numpy as np
 
-from allocenv import Allocator
+from allocenv import Allocator, load
 from allocenv.core import Array, LongArray
+from allocenv.core.batch import Batch
+from allocenv.core.solving.rollout import Policy
+from allocenv.problems.budget.rounds import model
+from allocenv.problems.budget.rounds.instances import N_HELD_OUT, Instance
+from allocenv.problems.budget.rounds.problem import RolloutRounds
+from allocenv.problems.budget.rounds.solvers import RetryConstants
 from allocenv.problems.budget.solvers.mopps import TUNED_MOPPS, Mopps
 from allocenv.tools.budget.allocator.selection import ShuffledRows
 
@@ -15,10 +22,11 @@ ALLOCATOR_OPTIONS = {
     "equal_3": {"rule": "shuffle", "group_size": 3},
     "retry": {"rule": "retry"},
     "retry_one_source": {"rule": "retry", "sources": None},
-    "allocator": {},
+    "allocator": {"rule": "value_per_token"},
     "agent": {"agent": "budget_two_stage"},
     "knapsack_rl": {"rule": "knapsack_rl", "group_size": 8},
 }
+ROUNDS_METHODS = ("rounds", "tuned_retry")  # the pretrained agent of `budget/rounds`, and its heuristic
 MOPPS_CANDIDATES = 8  # for each group, as published
 
 
@@ -77,8 +85,66 @@ class OracleSampler(OneRound):
         pass
 
 
-def make_sampler(method: str, sources: LongArray, seed: int, success_rates: Callable[[LongArray], Array]) -> Sampler:
+class RoundsSampler:
+    """A policy of `budget/rounds`. The environment only keeps the books, since all outcomes are the real model's."""
+
+    group_size = 1  # the policy has the whole step's rollouts, and forms its own groups
+
+    def __init__(self, problem: RolloutRounds, policy: Policy, sources: LongArray, seed: int) -> None:
+        prompt_zeros = np.zeros(problem.prompts)
+        source_zeros = np.zeros((problem.sources, N_HELD_OUT))
+        instance = Instance(sources, prompt_zeros, prompt_zeros, source_zeros[:, 0], source_zeros, seed)
+
+        self._params = problem.model_params
+        self._policy = policy
+        self._batch = Batch(problem, 1)
+        self._batch.load([instance])
+        self._groups = np.zeros(0, np.int64)  # the group of each rollout of the latest round
+
+    def choose(self, n_groups: int) -> LongArray:
+        return self._plan_round()
+
+    def retry(self, rows: LongArray, rewards: Array) -> LongArray:
+        self._end_round(rewards)
+        return self._plan_round()
+
+    def observe(self, rows: LongArray, rewards: Array) -> None:
+        self._end_round(rewards[len(rewards) - len(self._groups) :])
+
+    def _plan_round(self) -> LongArray:
+        state = self._batch.state
+        is_planned = False
+        while not is_planned:
+            ((_, option),) = self._policy(self._batch).tolist()
+            is_planned = model.plan(state, 0, option)
+
+        groups = np.arange(model.n_groups(state, 0))
+        prompts = state.prompts[0, groups]
+        self._groups = np.repeat(groups, state.alloc.variant_of[0, prompts] - state.n_generated[0, groups])
+        return prompts[self._groups]
+
+    def _end_round(self, rewards: Array) -> None:
+        n_correct = np.bincount(self._groups, weights=rewards).astype(np.int64)
+        model.record_round(self._params, self._batch.state, 0, n_correct)
+
+
+def make_sampler(
+    method: str,
+    sources: LongArray,
+    seed: int,
+    n_steps: int,
+    n_rollouts: int,
+    success_rates: Callable[[LongArray], Array],
+) -> Sampler:
     """Return a method's sampler for rows with these sources. Only the oracle looks at their true success rates."""
+    if method in ROUNDS_METHODS:
+        problem = RolloutRounds(
+            prompts=len(sources), sources=int(sources.max()) + 1, updates=n_steps, rollouts=n_rollouts
+        )
+        if method == "tuned_retry":
+            return RoundsSampler(replace(problem, reserve=0.0), RetryConstants().as_rule(), sources, seed)
+        return RoundsSampler(problem, load("budget_rounds").policy(problem), sources, seed)
+
     if method == "mopps":
         return MoppsSampler(len(sources), np.random.default_rng(seed))
     if method == "oracle":

@@ -6,6 +6,7 @@ from pathlib import Path
 import numpy as np
 
 import allocenv
+from allocenv.core.instances.stored_sets import write_set
 from allocenv.problems.task.instances.files import instance_json
 from tests.support.training import SMALL_PARAMS
 
@@ -68,6 +69,13 @@ def write_samples(path="samples.csv", model="m", seed=0):
     answers = [(question, int(rng.integers(3))) for question in questions * 4]
     lines = [f"{question},{model},{answer},{answer == 0},{rng.integers(100, 200)}" for question, answer in answers]
     return write(path, ["question,model,answer,correct,tokens", *lines])
+
+
+def write_runs(folder="simulated", seeds=range(6)):
+    problem = allocenv.make_problem("budget/rounds", prompts=96)
+    members = [(f"run-{seed}", problem.sample_instance(np.random.default_rng(seed))) for seed in seeds]
+    write_set(Path(folder), "budget/rounds", "test-v1", {}, members)
+    return folder
 
 
 def write_log(path="log.csv", header="prompt_id,correct,rollouts", seed=0):

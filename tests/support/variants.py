@@ -28,12 +28,27 @@ class Changes:
         return {"bins": state["alloc.n_bins"] / 8}
 
     def extra_placement_features(self, obs, state):
-        return {"shifted": obs["placements"][:, 0] + obs["chosen"]}
+        return {"shifted": obs["placements"][:, :1].sum(axis=1) + obs["chosen"]}
+
+
+def attribute_of(name):
+    """Return the name under which this module has a problem's definitions."""
+    return name.replace("/", "_")
+
+
+def of(name):
+    """Return a problem's definitions."""
+    return globals()[attribute_of(name)]
+
+
+def path_of(name):
+    """Return the `module:name` of a problem's definitions."""
+    return f"{__name__}:{attribute_of(name)}"
 
 
 def _definitions(name):
     def subclass(class_name, *mixins):
-        members = {"__module__": __name__, "__qualname__": f"{name}.{class_name}"}
+        members = {"__module__": __name__, "__qualname__": f"{attribute_of(name)}.{class_name}"}
         return type(class_name, (*mixins, allocenv.PROBLEMS[name]), members)
 
     problem = allocenv.make_problem(name, **SMALL_PARAMS[name])
@@ -42,7 +57,7 @@ def _definitions(name):
     )
 
 
-globals().update({name: _definitions(name) for name in allocenv.PROBLEMS})
+globals().update({attribute_of(name): _definitions(name) for name in allocenv.PROBLEMS})
 
 
 @dataclass(frozen=True)

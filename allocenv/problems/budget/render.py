@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
+from allocenv.core import Array
 from allocenv.core.reporting.charts import (
     GAINED,
     WASTED,
@@ -60,6 +61,27 @@ def render_figure(state: State, row: int) -> "Figure":
     return figure
 
 
+def draw_groups(axes: "Axes", sizes: Array, n_correct: Array) -> "list[Artist]":
+    """Draw each group as a column of width 1, with a mark for each rollout. Return the marks, for the legend."""
+    colours = np.where((n_correct > 0) & (n_correct < sizes), GAINED, WASTED)
+    draw_boxes(axes, np.arange(len(sizes)), 0, 1, sizes, facecolor=colours, linewidth=min(0.6, 40 / len(sizes)))
+
+    marks: list[Artist] = []
+    column, height = np.nonzero(np.arange(sizes.max()) < sizes[:, None])
+    is_correct = height < n_correct[column]
+    for selected, colour, label in ((is_correct, "white", "right rollout"), (~is_correct, "black", "wrong rollout")):
+        style: dict[str, Any] = {
+            "markerfacecolor": colour,
+            "markeredgecolor": "black",
+            "markeredgewidth": 0.5,
+            "label": label,
+        }
+        marks += axes.plot(
+            column[selected] + 0.5, height[selected] + 0.5, "o", markersize=min(5, 320 / len(sizes)), **style
+        )
+    return marks
+
+
 def _decision(state: State, row: int) -> str:
     slot = state.alloc.first_held[row, UPDATE]
     if state.update[row] >= state.n_updates[row]:
@@ -74,29 +96,13 @@ def _decision(state: State, row: int) -> str:
 
 
 def _draw_update(axes: "Axes", state: State, row: int) -> "list[Artist]":
-    """Draw each offered prompt's group as a column, with a mark for each rollout. Return the marks."""
+    """Draw each offered prompt's group, and return the marks for the legend."""
     alloc = state.alloc
     rates = state.rates[row, state.offered[row, : alloc.n_items[row]]].mean(axis=1)
     slots = np.argsort(rates, kind="stable")
     sizes = np.where(alloc.bin_of[row, slots] == UPDATE, MIN_GROUP + alloc.variant_of[row, slots], 0)
     n_correct = np.minimum(state.group_correct[row, slots], sizes)
-
-    colours = np.where((n_correct > 0) & (n_correct < sizes), GAINED, WASTED)
-    draw_boxes(axes, np.arange(len(slots)), 0, 1, sizes, facecolor=colours, linewidth=min(0.6, 40 / len(slots)))
-
-    marks: list[Artist] = []
-    column, height = np.nonzero(np.arange(sizes.max()) < sizes[:, None])
-    is_correct = height < n_correct[column]
-    for selected, colour, label in ((is_correct, "white", "right rollout"), (~is_correct, "black", "wrong rollout")):
-        style: dict[str, Any] = {
-            "markerfacecolor": colour,
-            "markeredgecolor": "black",
-            "markeredgewidth": 0.5,
-            "label": label,
-        }
-        marks += axes.plot(
-            column[selected] + 0.5, height[selected] + 0.5, "o", markersize=min(5, 320 / len(slots)), **style
-        )
+    marks = draw_groups(axes, sizes, n_correct)
 
     title = f"Update {state.update[row] + 1} of {state.n_updates[row]}: the {len(slots)} prompts on offer"
     axes.set_title(title, loc="left", fontsize=10, y=1.0)

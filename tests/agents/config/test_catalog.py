@@ -25,7 +25,7 @@ def test_every_built_in_config_loads_by_its_name(problem):
 
 @pytest.mark.parametrize("problem", REGISTRY)
 def test_the_commented_parameters_of_a_config_are_valid(problem, tmp_path):
-    text = find_config(f"{problem}/two_stage").read_text("utf-8")
+    text = find_config(problem if "/" in problem else f"{problem}/two_stage").read_text("utf-8")
     (tmp_path / "mine.toml").write_text(re.sub(r"(?m)^# (\[params\]|\w+ = )", r"\1", text), "utf-8")
 
     config = RunConfig.load("mine.toml")

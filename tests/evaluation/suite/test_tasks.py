@@ -37,7 +37,7 @@ def leaderboard(tmp_path_factory):
 
 
 def test_the_tasks_cover_every_problem():
-    assert {task.problem for task in TASKS} == set(REGISTRY)
+    assert {task.problem for task in TASKS} == set(REGISTRY) - {"budget/rounds"}
 
 
 def test_a_problem_stands_for_its_tasks():
