@@ -113,7 +113,7 @@ def test_storage_takes_a_function_of_traces():
 
 
 @pytest.mark.slow
-@every_problem
+@pytest.mark.parametrize("name", [name for name in REGISTRY if name != "budget/rounds"])  # which reads only stored sets
 def test_every_file_of_a_list_or_folder_counts(name, cli):
     Path("days").mkdir()
     files = [Path("days", f"{seed}.json") for seed in range(2)]

@@ -51,8 +51,9 @@ def objectives(results, method):
 
 @pytest.mark.parametrize("config", [*REGISTRY, *config_names(), "vm/stable_baselines3:DQN"])
 def test_a_subclass_keeps_the_recipe(config):
+    config = config.replace("budget/rounds_", "budget/rounds/")  # a subclass has only the form PROBLEM/AGENT of these
     name = max((name for name in REGISTRY if config.startswith(name)), key=len)
-    ending = config.removeprefix(name).replace("_", "/", 1) if "/" in name else config.removeprefix(name)
+    ending = config.removeprefix(name)
     variant = f"{variants.path_of(name)}.Same"
 
     assert RunConfig.load(variant + ending) == replace(RunConfig.load(config), problem=variant)

@@ -22,7 +22,7 @@ SMALL_PARAMS = {
     "task": {"n_entities": 8, "n_tasks": 3, "step_limit": 30},
     "missions": {"n_entities": 6, "n_tasks": 8},
     "budget": {"prompts": 16, "offered": 8, "passes": 0.5},
-    "budget/rounds": {"prompts": 24, "sources": 3, "updates": 3, "rollouts": 24},
+    "budget/rounds": {"prompts": 96, "sources": 3, "updates": 3, "rollouts": 24},
     "voting": {"questions": 4, "budget": 2},
 }
 

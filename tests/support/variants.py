@@ -28,7 +28,7 @@ class Changes:
         return {"bins": state["alloc.n_bins"] / 8}
 
     def extra_placement_features(self, obs, state):
-        return {"shifted": obs["placements"][:, :1].sum(axis=1) + obs["chosen"]}
+        return {"shifted": obs["placements"][:, 0] + obs["chosen"]}
 
 
 def attribute_of(name):

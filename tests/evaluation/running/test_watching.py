@@ -17,7 +17,7 @@ from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.running import drawing
 from allocenv.evaluation.running.drawing import typical_rows
 from allocenv.evaluation.running.objective_chart import INCHES, Line, ObjectiveChart
-from allocenv.problems.registry import built_in_names
+from allocenv.problems.registry import built_in_names, split_form
 from allocenv.utils.display.plotting import DPI, name_figure
 from tests.support.own_files import copy_own_files
 from tests.support.training import SHORT_TRAINING, SMALL_PARAMS
@@ -110,7 +110,7 @@ def test_a_baseline_without_a_valid_episode_is_left_out():
 @pytest.mark.parametrize("name", built_in_names())
 def test_the_picture_and_the_chart_of_every_problem_move_on_in_each_frame(name, titles, charts):
     small_params = SMALL_PARAMS | {"vm": {"max_moves": 4}}  # on a few machines, greedy hardly moves
-    animation = allocenv.watch(name, params=small_params[name.partition("/")[0]])
+    animation = allocenv.watch(name, params=small_params[split_form(name)[0]])
 
     assert titles[0].startswith("The pretrained agent on ")
     for frames in halves_of(animation.gif):

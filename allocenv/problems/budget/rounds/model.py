@@ -137,11 +137,11 @@ def reset_row(params: Params, state: State, row: int, instance: Instance, max_st
 
 
 def skip_to_single_update(params: Params, state: State, row: int, n_rollouts: int, seed: int) -> None:
-    """Play a new run at random up to a random update. Make that the whole episode, with this many rollouts."""
+    """Play a new run at random up to a random update. Make that the whole episode, with up to this many rollouts."""
     _play_at_random(params._replace(reserve=0.0), state, row, make_rng(seed))
 
     state.is_single_update[row] = True
-    state.alloc.capacity[row] = n_rollouts
+    state.alloc.capacity[row] = min(n_rollouts, params.n_rollouts)
     state.gain[row] = 0.0
 
 

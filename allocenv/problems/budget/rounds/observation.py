@@ -48,8 +48,10 @@ CLAIM = BIN_FEATURES.add("second round: 1, 2, 2.5 and 3 for the claims of 0, 1, 
 CONTEXT_FEATURES = FeatureTable()
 PROGRESS = CONTEXT_FEATURES.add("the share of the run's updates that are finished")
 
-FEATURE_NAMES = FeatureNames(
-    SLOT_FEATURES.descriptions, BIN_FEATURES.descriptions, CONTEXT_FEATURES.descriptions, placements=()
+PLACEMENT_FEATURES = FeatureTable(("always 0, since the bins describe the options",))  # SB3 fails on an empty array
+
+FEATURE_NAMES = FeatureNames._make(
+    table.descriptions for table in (SLOT_FEATURES, BIN_FEATURES, CONTEXT_FEATURES, PLACEMENT_FEATURES)
 )
 
 # Typical values, which centre the features

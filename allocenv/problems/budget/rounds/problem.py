@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 MIN_ROLLOUTS = MIN_GROUP * MIN_GROUPS
+MAX_ROLLOUTS = 10_000
 USUAL_STEPS_PER_ROLLOUT = 2 / 3
 STEP_SECONDS = 1e-5
 
@@ -63,8 +64,8 @@ class RolloutRounds(Problem[State, Instance]):
         rollouts: those of each update, in both rounds together.
         reserve: the share of an update's rollouts that an agent must leave for the second round. Without it, PPO
             spends nearly all in the first. The baselines are not bound by it.
-        single_update: for training only. If given, an episode is one update with this many rollouts, after a random
-            part of the run. Its only reward is the gain in accuracy that can be expected once the second round is
+        single_update: for training only. If given, an episode is one update with at most this many rollouts, after a
+            random part of the run. Its only reward is the gain in accuracy that can be expected once the second round is
             planned, relative to that of groups of 3.
 
     Source: retrying failed prompts is from DARS (arXiv 2508.13755), AR3PO (arXiv 2509.25808) and Reinforce-Ada
@@ -100,12 +101,12 @@ class RolloutRounds(Problem[State, Instance]):
             raise UserError(f"source: expected {expected}; got {describe_source(self.source)}. {advice}.")
 
         ranges = {
-            "rollouts": (MIN_ROLLOUTS, 10_000),
+            "rollouts": (MIN_ROLLOUTS, MAX_ROLLOUTS),
             "prompts": (self.rollouts // MIN_GROUP, 100_000),
             "sources": (1, self.prompts),
             "updates": (1, 10_000),
             "reserve": (0, 1),
-            "single_update": (MIN_ROLLOUTS, self.rollouts),
+            "single_update": (MIN_ROLLOUTS, MAX_ROLLOUTS),
         }
         for name, (minimum, maximum) in ranges.items():
             value = getattr(self, name)
@@ -126,7 +127,7 @@ class RolloutRounds(Problem[State, Instance]):
             slot_features=len(observation.SLOT_FEATURES),
             bin_features=len(observation.BIN_FEATURES),
             context=len(observation.CONTEXT_FEATURES),
-            placement_features=0,
+            placement_features=len(observation.PLACEMENT_FEATURES),
         )
 
     @property

@@ -130,6 +130,8 @@ def solvers_for(problem: RolloutRounds) -> dict[str, SolverSpec]:
         "equal_3": EqualGroups(3),
         "equal_8": EqualGroups(8),
     }
+    if problem.single_update:
+        del policies["retry"]  # it learns about the sources from all updates of a run
     return {name: _spec(policy, name) for name, policy in policies.items()}
 
 

@@ -9,6 +9,7 @@ from allocenv.problems.budget.rounds.instances import Instance
 from allocenv.problems.budget.rounds.model import State
 from allocenv.problems.budget.rounds.problem import RolloutRounds
 from allocenv.problems.budget.rounds.solvers import DESCRIPTIONS, solvers_for
+from allocenv.utils.notes import Note, Weight
 
 BASELINES = Baselines(naive="equal_8", rule="tuned_retry", second_rule="retry", pretrained="rounds")
 
@@ -31,6 +32,12 @@ def table(problem: RolloutRounds, instances: Mapping[str, Instance], rows: Seque
     return OwnTable(rows, COLUMNS, CAPTION, notes=())
 
 
+def notes(problem: RolloutRounds, instances: Sequence[Instance]) -> list[Note]:
+    """Return a caution if the episodes are those of training."""
+    text = "with single_update, the objective is the smoothed reward of training, and not a gain in accuracy."
+    return [Note(text, Weight.CAUTION)] if problem.single_update else []
+
+
 def read_clock(problem: RolloutRounds, state: State, n_decisions: int) -> tuple[float, float]:
     """Return the finished updates, and the cost so far."""
     return state.update.item(0), problem.cost(state, 0)
@@ -40,9 +47,11 @@ SPEC = ProblemSpec(
     RolloutRounds,
     solvers=solvers_for,
     solver_descriptions=DESCRIPTIONS,
+    solver_requirements={"retry": {"single_update": None}},
     n_validation_instances=64,  # checkpoints differ by little, and a run takes only milliseconds
     report=Report(
         baselines=lambda problem: BASELINES,
+        notes=notes,
         table=table,
         metric_labels=METRIC_LABELS,
         advice_caveat="Judging by the simulation alone",

@@ -89,7 +89,7 @@ def test_the_reward_of_a_single_update_agrees_with_the_reference(run, n_rollouts
 
     # With a run of no updates before it, the single update begins here.
     expected.n_rollouts = min(n_rollouts, problem.rollouts)
-    model.skip_to_single_update(problem.model_params._replace(n_updates=0), batch.state, 0, expected.n_rollouts, 0)
+    model.skip_to_single_update(problem.model_params._replace(n_updates=0), batch.state, 0, n_rollouts, seed=0)
 
     while True:
         outcome, is_planned = take_step(batch, expected, preferences, rng)
@@ -154,7 +154,7 @@ def test_the_outcomes_of_a_real_model_have_the_effect_of_simulated_ones():
         ({"source": "boinf"}, "reads no logs"),
         ({"rollouts": 8}, "rollouts from 16"),
         ({"prompts": 95}, "prompts from 96"),
-        ({"single_update": 200}, "single_update from 16 to 192"),
+        ({"single_update": 8}, "single_update from 16"),
     ],
 )
 def test_parameters_that_it_cannot_use_are_refused(params, message):
