@@ -227,6 +227,7 @@ IN_TRAINING = {
     "task/members": ("step_limit", [20, 30]),
     "missions": ("n_tasks", [5, 6]),
     "budget": ("offered", [8, 12]),
+    "budget/rounds": ("updates", [2, 3]),
     "voting": ("reward", ["gain"]),
 }
 

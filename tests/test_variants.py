@@ -172,10 +172,8 @@ def test_storage_plays_compiled_only_where_that_ignores_nothing():
 @pytest.mark.slow
 @every_problem
 def test_a_variant_shares_a_table_with_its_control(name):
-    configs = {
-        "control": name,
-        "variant": tree_config(f"{variants.path_of(name)}.Changed"),
-    }  # for its placement features
+    changed = f"{variants.path_of(name)}.Changed"
+    configs = {"control": name, "variant": tree_config(changed) or changed}  # for its placement features
     runs = {role: train(config, name) for role, config in configs.items()}
     naive, rules = scale_methods(allocenv.make_problem(name))
     options = {"against": [naive, *rules], "limit": 2, "seconds": 0.01}

@@ -16,10 +16,10 @@ def list_command(
     """List problems, agents, solvers, instance sets, pretrained weights and configs."""
     from allocenv.agents.config import config_names, find_config
     from allocenv.cli.listing import print_overview, print_problem
-    from allocenv.problems.registry import split_form
+    from allocenv.problems.registry import built_in_names, split_form
 
-    problem, form_params = split_form(name or "")
-    is_config = name in config_names() and not form_params
+    problem, _ = split_form(name or "")
+    is_config = name in config_names() and name not in built_in_names()
     if details and (name is None or is_config):
         raise UserError("--details: expected the name of a problem, as in `allocenv list vm --details`.")
 

@@ -20,7 +20,7 @@ from allocenv.core.reporting.statistics import difference_interval
 from allocenv.evaluation.tables.text import markdown_grid
 
 PROBLEM = "budget/rounds"
-SEEDS = (57788, 57789, 57790)  # counted up from 0xe1bc, the start of the hash of the commit that fixed the recipe
+SEEDS = (1307, 1308, 1309)  # counted up from 0x051b, the start of the hash of the commit that fixed the recipe
 N_INSTANCES = 128
 BASELINES = ("tuned_retry", "retry", "equal_3", "equal_8", "random")
 REFERENCES = ("equal_3", "untrained", "retry")

@@ -21,7 +21,7 @@ from allocenv.utils.files.io import write_atomically
 from benchmarks.pages import knapsack_claim, online_agents
 from benchmarks.pages.marks import ROOT, STORED, replace_table
 from benchmarks.smollm import report as smollm
-from benchmarks.smollm.runs import MAIN_PAIR, MAIN_RATE, STORED_RUNS, read_runs
+from benchmarks.smollm.runs import MAIN_RATE, STORED_RUNS, read_runs
 
 FIGURES_FILE = STORED / "task_paper.json"
 HEADERS = ("", "the paper claims", "our rebuild, in its setting", "with our changes")
@@ -104,7 +104,7 @@ def _budget_row() -> Row:
     all_methods = smollm.Comparison(read_runs(STORED_RUNS), MAIN_RATE)
     assert all_methods.values("knapsack_rl", accuracy).mean() <= all_methods.values("equal_8", accuracy).mean()
 
-    equal_groups, retry = (smollm.retry_comparison().values(method, accuracy) for method in MAIN_PAIR)
+    equal_groups, retry = (smollm.retry_comparison().values(method, accuracy) for method in ("equal_3", "retry"))
     points = difference_interval(100 * (retry - equal_groups))
     assert points.low > 0
 

@@ -14,7 +14,7 @@ from allocenv.evaluation.tables.text import markdown_grid
 from benchmarks.pages.marks import page_of, replace_table
 from benchmarks.smollm.runs import (
     LOW_RATE,
-    MAIN_PAIR,
+    MAIN_METHODS,
     MAIN_RATE,
     METHODS_BY_RATE,
     MODEL,
@@ -30,6 +30,7 @@ from benchmarks.smollm.runs import (
 
 REFERENCE = "equal_3"
 USUAL_METHOD = "equal_8"
+PAIRS = (("retry", REFERENCE), ("rounds", REFERENCE), ("rounds", "retry"))
 
 ACCURACIES: dict[str, Callable[[Outcome], float]] = {
     "final greedy": lambda outcome: outcome.greedy[-1],
@@ -85,29 +86,28 @@ class Comparison:
 
 
 def retry_comparison() -> Comparison:
-    """Return `retry` and `equal_3` at the main rate, on the seeds for which both have all `RETRY_MEASURES`."""
+    """Return the main methods at the main rate, on the seeds for which all of them have the `RETRY_MEASURES`."""
     outcomes = {run: outcome for run, outcome in read_runs(STORED_RUNS).items() if outcome.best_temperature}
-    return Comparison(outcomes, MAIN_RATE, MAIN_PAIR)
+    return Comparison(outcomes, MAIN_RATE, MAIN_METHODS)
 
 
 def retry_table() -> str:
-    """Return the Markdown table of `retry` against `equal_3`, with its footer."""
+    """Return the Markdown table of `retry` and the agent `rounds` against `equal_3`, with its footer."""
     comparison = retry_comparison()
 
     rows = []
     for name, measure in RETRY_MEASURES.items():
-        reference, retry = (100 * comparison.values(method, measure) for method in MAIN_PAIR)
-        points = difference_interval(retry - reference)
-        means = [f"{reference.mean():.1f}", f"{retry.mean():.1f}"]
-        relative = comparison.difference("retry", REFERENCE, measure)
-        rows.append([name, *means, f"{points.mean:+.1f} ± {points.margin:.1f}", relative])
+        percentages = {method: 100 * comparison.values(method, measure) for method in MAIN_METHODS}
+        differences = [difference_interval(percentages[method] - percentages[other]) for method, other in PAIRS]
+        means = [f"{values.mean():.1f}" for values in percentages.values()]
+        rows.append([name, *means, *(f"{points.mean:+.1f} ± {points.margin:.1f}" for points in differences)])
 
-    temperatures = " and ".join(
+    temperatures = ", ".join(
         f"{np.median(comparison.values(method, lambda outcome: outcome.best_temperature)):g} for {method}"
-        for method in MAIN_PAIR
+        for method in MAIN_METHODS
     )
-    legend = f"Each run's best temperature is chosen on its training questions; the median is {temperatures}."
-    headers = ["in percent", *MAIN_PAIR, "in points", f"vs. {REFERENCE}"]
+    legend = f"Differences are in points. Each run's best temperature is chosen on its training questions; the median is {temperatures}."
+    headers = ["in percent", *MAIN_METHODS, *(f"{method} vs. {other}" for method, other in PAIRS)]
     return f"{markdown_grid(headers, rows)}\n\n{comparison.footer()} {legend}\n"
 
 

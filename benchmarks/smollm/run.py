@@ -1,7 +1,7 @@
 """Train SmolLM2-135M with GRPO under several ways of choosing prompts, on one CPU core.
 
     pip install -e '.[smollm]'
-    python -m benchmarks.smollm.run out/smollm                                  # all runs, in about 100 CPU minutes
+    python -m benchmarks.smollm.run out/smollm                                  # all runs, in about 120 CPU minutes
     python -m benchmarks.smollm.run out/smollm --methods equal_3 --seeds 0      # one method, at both learning rates
 
 The model is downloaded by name (270 MB), and reading the prompts takes three minutes. Each finished run adds a line to
@@ -22,7 +22,7 @@ from benchmarks.smollm import grpo
 from benchmarks.smollm.model import Policy
 from benchmarks.smollm.questions import make_questions
 from benchmarks.smollm.runs import (
-    MAIN_PAIR,
+    MAIN_METHODS,
     MAIN_RATE,
     METHODS_BY_RATE,
     STORED_RUNS,
@@ -42,10 +42,10 @@ def runs_of_seed(seed: int, methods: Sequence[str], rates: Sequence[float]) -> l
 
 
 def default_runs(commit: str | None, methods: Sequence[str], rates: Sequence[float]) -> list[Run]:
-    """Return the runs on the seeds that a commit determines. The second half of those is only for the main pair."""
+    """Return the runs on the seeds that a commit determines. The second half of those is only for the main methods."""
     seeds = fresh_seeds(commit, 2 * N_SEEDS)
     runs = [run for seed in seeds[:N_SEEDS] for run in runs_of_seed(seed, methods, rates)]
-    further_runs = [Run(method, MAIN_RATE, seed) for seed in seeds[N_SEEDS:] for method in MAIN_PAIR]
+    further_runs = [Run(method, MAIN_RATE, seed) for seed in seeds[N_SEEDS:] for method in MAIN_METHODS]
     return runs + [run for run in further_runs if run.method in methods and run.learning_rate in rates]
 
 

@@ -22,6 +22,8 @@ METHODS_BY_RATE = {
         "equal_3",
         "retry",
         "retry_one_source",
+        "rounds",
+        "tuned_retry",
         "allocator",
         "agent",
         "mopps",
@@ -30,7 +32,7 @@ METHODS_BY_RATE = {
     ),
     LOW_RATE: ("equal_8", "equal_3", "retry", "allocator"),
 }
-MAIN_PAIR = ("equal_3", "retry")  # these get twice as many seeds at the main rate
+MAIN_METHODS = ("equal_3", "retry", "rounds")  # these get twice as many seeds at the main rate
 
 
 class Run(NamedTuple):
