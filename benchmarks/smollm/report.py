@@ -106,7 +106,10 @@ def retry_table() -> str:
         f"{np.median(comparison.values(method, lambda outcome: outcome.best_temperature)):g} for {method}"
         for method in MAIN_METHODS
     )
-    legend = f"Differences are in points. Each run's best temperature is chosen on its training questions; the median is {temperatures}."
+    legend = (
+        "Differences are in points. Each run's best temperature is chosen on its training questions; the median is "
+        f"{temperatures}."
+    )
     headers = ["in percent", *MAIN_METHODS, *(f"{method} vs. {other}" for method, other in PAIRS)]
     return f"{markdown_grid(headers, rows)}\n\n{comparison.footer()} {legend}\n"
 
