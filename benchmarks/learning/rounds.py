@@ -20,7 +20,7 @@ from allocenv.core.reporting.statistics import difference_interval
 from allocenv.evaluation.tables.text import markdown_grid
 
 PROBLEM = "budget/rounds"
-SEEDS = (1307, 1308, 1309)  # counted up from 0x051b, the start of the hash of the commit that fixed the recipe
+SEEDS = (53366, 53367, 53368)  # counted up from 0xd076, the start of the hash of the commit that fixed the recipe
 N_INSTANCES = 128
 BASELINES = ("tuned_retry", "retry", "equal_3", "equal_8", "random")
 REFERENCES = ("equal_3", "untrained", "retry")
