@@ -22,7 +22,6 @@ from allocenv.problems.vm.readers.kubernetes.objects import (
     nominated_node,
     per_template,
 )
-from allocenv.problems.vm.readers.kubernetes.prices import Prices, node_price
 from allocenv.problems.vm.readers.kubernetes.quantities import (
     BILLION,
     MIB,
@@ -133,7 +132,7 @@ class NodeCapacity:
         return ""
 
     def to_pms(
-        self, nodes: Sequence[Node], vms: Sequence[VM], topology_keys: Sequence[str], prices: Prices
+        self, nodes: Sequence[Node], vms: Sequence[VM], topology_keys: Sequence[str], price_by_node: Mapping[str, float]
     ) -> list[PM]:
         """Convert the nodes to machines, whose capacity excludes the resources of pods that are not among the `vms`.
 
@@ -160,7 +159,7 @@ class NodeCapacity:
                 per_host={resource: capacity[resource] for resource in resources.difference(CELL_RESOURCES)},
                 active=node.name not in self.closed_nodes,
                 rack=_domain(node, ZONE),
-                price=node_price(node.labels, prices),
+                price=price_by_node.get(node.name, 0.0),
                 domains={label_scope(key): _domain(node, key) for key in topology_keys},
             )
             pms.append(pm)

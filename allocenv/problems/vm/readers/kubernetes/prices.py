@@ -1,11 +1,16 @@
 """Node prices by instance type."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from allocenv.problems.vm.readers.kubernetes.objects import Node
 from allocenv.problems.vm.readers.parsing import read_rows
+from allocenv.utils.errors import InputError
 
 MAX_PRICE = 10**6
+
+INSTANCE_TYPE_LABELS = ("node.kubernetes.io/instance-type", "beta.kubernetes.io/instance-type")
+CAPACITY_TYPE_LABELS = ("karpenter.sh/capacity-type", "eks.amazonaws.com/capacityType")
 
 Prices = Mapping[tuple[str, str], float]  # (instance type, capacity type or "") -> price per hour
 
@@ -25,16 +30,37 @@ def read_prices(path: Path) -> Prices:
     return prices
 
 
-def node_price(labels: Mapping[str, str], prices: Prices) -> float:
-    """Return the price of a node with these labels; 0 if it is not listed.
+def node_prices(source: str, nodes: Sequence[Node], prices: Prices) -> dict[str, float]:
+    """Return the price of each node by its name. A node without an instance type is listed under that name.
 
     A price for the node's own capacity type, such as `spot`, takes precedence over the general price.
-    """
-    instance_type = labels.get("node.kubernetes.io/instance-type", labels.get("beta.kubernetes.io/instance-type", ""))
-    capacity_type = labels.get("karpenter.sh/capacity-type", labels.get("eks.amazonaws.com/capacityType", ""))
 
-    general_price = prices.get((instance_type, ""), 0.0)
-    return prices.get((instance_type, _normalise_capacity_type(capacity_type)), general_price)
+    Raises:
+        InputError: a node has no price. It would seem free, and attract all pods.
+    """
+    price_by_node = {}
+    unpriced_types = set()
+    for node in nodes:
+        instance_type = _first_label(node, INSTANCE_TYPE_LABELS) or node.name
+        capacity_type = _normalise_capacity_type(_first_label(node, CAPACITY_TYPE_LABELS))
+
+        price = prices.get((instance_type, capacity_type), prices.get((instance_type, "")))
+        if price is None:
+            unpriced_types.add(f"{instance_type} ({capacity_type})" if capacity_type else instance_type)
+        else:
+            price_by_node[node.name] = price
+
+    if unpriced_types:
+        raise InputError.saying(
+            source,
+            f"--prices has no price for {len(nodes) - len(price_by_node)} of the {len(nodes)} nodes. "
+            f"Add a line for each of these instance types, with 0 if it is free: {', '.join(sorted(unpriced_types))}",
+        )
+    return price_by_node
+
+
+def _first_label(node: Node, keys: Sequence[str]) -> str:
+    return next((node.labels[key] for key in keys if key in node.labels), "")
 
 
 def _normalise_capacity_type(capacity_type: str) -> str:

@@ -97,17 +97,39 @@ def test_a_cluster_without_an_active_machine_saves_nothing() -> None:
 
 def test_a_spot_price_overrides_the_price_of_the_instance_type(tmp_path: Path) -> None:
     file = tmp_path / "prices.csv"
-    file.write_text("instance_type,capacity_type,price\nm5.large,,0.096\nm5.large,spot,0.035\n")
+    file.write_text("instance_type,capacity_type,price\nm5.large,,0.096\nm5.large,spot,0.035\nbare-metal,,0\n")
     nodes = [
         node("on-demand", labels={INSTANCE_TYPE: "m5.large"}),
         node("spot", labels={INSTANCE_TYPE: "m5.large", "karpenter.sh/capacity-type": "spot"}),
-        node("unknown"),
+        node("bare-metal"),
     ]
 
     cluster = read_kubernetes(Path("x"), json.dumps(kubernetes_list(*nodes)), prices=read_prices(file))
 
     assert cluster.price.tolist() == [0.096, 0.035, 0.0]
-    assert "1 of 3 nodes are of no type in the price list" in cluster.notes[-1].text
+
+
+@pytest.mark.parametrize(
+    ("labels", "missing"),
+    [
+        ({INSTANCE_TYPE: "large"}, "large"),
+        ({INSTANCE_TYPE: "only-spot", "karpenter.sh/capacity-type": "on-demand"}, "only-spot (on-demand)"),
+        ({}, "other"),
+    ],
+)
+def test_a_node_without_a_price_is_refused_since_it_would_seem_free(labels: dict[str, str], missing: str) -> None:
+    nodes = [node("priced", labels={INSTANCE_TYPE: "small"}), node("other", labels=labels)]
+    prices = {("small", ""): 0.19, ("only-spot", "spot"): 0.05}
+
+    with pytest.raises(InputError, match="no price for 1 of the 2 nodes") as caught:
+        read_kubernetes(Path("x"), json.dumps(kubernetes_list(*nodes)), prices=prices)
+
+    assert str(caught.value).endswith(f": {missing}.")
+
+
+def test_an_empty_price_list_is_refused_too() -> None:
+    with pytest.raises(InputError, match="no price for 1 of the 1 nodes"):
+        read_kubernetes(Path("x"), json.dumps(kubernetes_list(node("a"))), prices={})
 
 
 def test_a_price_list_without_instance_types_is_refused(tmp_path: Path) -> None:
