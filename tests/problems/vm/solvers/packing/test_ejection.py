@@ -95,3 +95,14 @@ def test_the_steps_of_vms_that_stay_waiting_are_not_spent_on_migrations():
     solution = PENDING_SOLVERS["ejection"].solver(problem, cluster, SolverOptions(10.0, np.random.default_rng(0)))
 
     assert np.count_nonzero(~waiting_mask(cluster)[solution.actions[:, 0]]) == 2
+
+
+@pytest.mark.parametrize(("max_moves", "n_placed"), [(1, 0), (2, 1), (3, 1), (4, 2), (5, 2)])
+def test_it_places_only_as_many_vms_as_max_moves_allows(max_moves, n_placed):
+    """Each VM takes two moves: one that makes room, and its own."""
+    cluster = cluster_of([[1, 8]] * 6, waiting=[8] * 5)
+    weights = planning_problem(cluster, "pending", NO_LIMIT).compiled_objective
+
+    moves = eject(cluster, weights, max_moves, max_migrations=NO_LIMIT)
+
+    assert len(moves) == 2 * n_placed
