@@ -20,9 +20,7 @@ def compiled_objective_of(
     cluster: Cluster, objective: str = "cpu:16", goal: float | None = None, move_price: float = 0.0
 ) -> CompiledObjective:
     """Compile an objective for the cluster."""
-    return compile_objective(
-        Objective.parse(objective), cluster.n_cells, cluster.cell_resources, cluster.host_resources, goal, move_price
-    )
+    return compile_objective(Objective.parse(objective), cluster, goal, move_price)
 
 
 def assert_same_cluster(actual: Cluster, expected: Cluster) -> None:

@@ -16,10 +16,10 @@ import numpy as np
 
 from allocenv.core import BoolArray
 from allocenv.problems.vm.cluster.builder import build_cluster
-from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster, Group, Move, Waiting
-from allocenv.problems.vm.reward.objective import placeholder_resource
+from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster, Group, Move, PriorityLevel, Waiting
 
 PLACEHOLDER_PREFIX = "(waiting) "  # a placeholder's id is this prefix plus its VM's id
+PLACEHOLDER_RESOURCE = "place of a waiting VM"  # a level's resource is this prefix plus its number
 MAX_PRIORITY_WEIGHT = 10**7  # priorities whose weights would exceed this count the same
 
 
@@ -42,20 +42,24 @@ def build_with_waiting(
     if not placeable:
         return replace(cluster, waiting=tuple(waiting))
 
-    all_pms, all_vms = add_placeholders(pms, vms, placeable, _priority_weights(placeable), len(placeable))
     all_groups = _drop_members(groups, {entry.vm.id for entry in waiting if entry.reason})
-    with_placeholders = build_cluster(source, all_pms, all_vms, all_groups, budgets)
+    with_placeholders = build_with_placeholders(
+        source, pms, vms, all_groups, budgets, placeable, _priority_weights(placeable), len(placeable)
+    )
     return replace(cluster, waiting=tuple(waiting), with_placeholders=with_placeholders)
 
 
-def add_placeholders(
+def build_with_placeholders(
+    source: str,
     pms: Sequence[PM],
     vms: Sequence[VM],
+    groups: Sequence[Group],
+    budgets: Mapping[str, int],
     waiting: Sequence[Waiting],
     priority_weights: Mapping[int, int],
     max_waiting: int,
-) -> tuple[list[PM], list[VM]]:
-    """Return the machines followed by a placeholder for each waiting VM, and the VMs followed by the waiting ones.
+) -> Cluster:
+    """Build a cluster as `build_cluster` does, with the waiting VMs and their placeholders after the others.
 
     Args:
         pms: the real machines.
@@ -63,10 +67,13 @@ def add_placeholders(
         waiting: the VMs to place.
         priority_weights: the weight of each priority in the objective.
         max_waiting: an upper bound on `len(waiting)`. Clusters with equal `max_waiting` and `priority_weights` have the
-            same resources.
+            same `priority_levels`.
     """
     chunk = max_waiting + 1
-    resource_of = {priority: placeholder_resource(weight, chunk) for priority, weight in priority_weights.items()}
+    weights = sorted(set(priority_weights.values()), reverse=True)
+    levels = tuple(PriorityLevel(f"{PLACEHOLDER_RESOURCE} {i}", chunk, weight) for i, weight in enumerate(weights))
+    resource_of = {priority: levels[weights.index(weight)].resource for priority, weight in priority_weights.items()}
+
     less_than_a_chunk = dict.fromkeys(resource_of.values(), chunk - 1)
     real_pm_ids = frozenset(pm.id for pm in pms)
 
@@ -90,7 +97,7 @@ def add_placeholders(
         all_pms.append(placeholder)
         all_vms.append(replace(vm, pm=placeholder_id, per_host={**vm.per_host, resource: 1}, movable=True, cost=0.0))
 
-    return all_pms, all_vms
+    return replace(build_cluster(source, all_pms, all_vms, groups, budgets), priority_levels=levels)
 
 
 def is_placeholder(cluster: Cluster, pm: int) -> bool:

@@ -49,6 +49,7 @@ from allocenv.problems.vm.reward.objective import (
     Objective,
     coefficients_of,
     compile_objective,
+    placeholders_of,
     term_rows,
 )
 from allocenv.utils.errors import UserError
@@ -103,7 +104,7 @@ class VMRescheduling(Problem[BatchState, Cluster]):
         n_pms: the number of machines of a synthetic cluster; the largest number where it varies.
         objective: what to minimise, such as `cpu:16` or, for GPUs, `fill`; see `reward/objective.py`.
         max_moves: the maximum number of migrations per episode.
-        goal: the value of the objective at which the episode ends early.
+        goal: the value of the objective at which the episode ends early. For `balance`, that is a variance.
         move_price: the reward lost per migration and unit of the VM's cost, in chunks.
         observation: `full`, or `plain` for only the amounts, as in VMR2L. An agent then sees none of the gains that the
             heuristic `look_ahead` reads, and its shortlist leaves out only the VMs that have moved.
@@ -176,15 +177,12 @@ class VMRescheduling(Problem[BatchState, Cluster]):
     @cached_property
     def compiled_objective(self) -> CompiledObjective:
         """The objective in the integer units of the source's resources."""
-        example = self.clusters.example
-        return compile_objective(
-            Objective.parse(self.objective),
-            n_cells=example.n_cells,
-            cell_resources=example.cell_resources,
-            host_resources=example.host_resources,
-            goal=self.goal,
-            move_price=self.move_price,
-        )
+        return compile_objective(Objective.parse(self.objective), self.clusters.example, self.goal, self.move_price)
+
+    @cached_property
+    def _shown_objective(self) -> CompiledObjective:
+        """The objective whose first term observations and pictures show. Those of `pending` are no real resources."""
+        return compile_objective(Objective(()), self.clusters.example) if self.places_vms else self.compiled_objective
 
     @cached_property
     def dims(self) -> model.Dimensions:
@@ -198,9 +196,7 @@ class VMRescheduling(Problem[BatchState, Cluster]):
     @cached_property
     def chunk_unit(self) -> ChunkUnit:
         """The resource and the chunk in which the observation measures amounts."""
-        if self.places_vms:  # this objective's terms count placeholders, and not a real resource
-            return replace(self, source=self.clusters, objective="empty").chunk_unit
-        return observation.chunk_unit_of(self.compiled_objective)
+        return observation.chunk_unit_of(self._shown_objective)
 
     @cached_property
     def sizes(self) -> Sizes:
@@ -243,6 +239,10 @@ class VMRescheduling(Problem[BatchState, Cluster]):
         return BatchState(model.allocate_state(n_rows, self.dims), cache)
 
     def reset_row(self, state: BatchState, row: int, instance: Cluster) -> None:
+        example = self.clusters.example
+        if instance.resource_schema != example.resource_schema:  # the objective would count the wrong rows
+            raise UserError(f"Expected {example.describe_resources()}, got {instance.describe_resources()}")
+
         model.reset_row(state.model, self.compiled_objective, row, instance, self.max_moves)
         observation.reset_cache(state.obs_cache, row, instance)
 
@@ -363,19 +363,21 @@ class VMRescheduling(Problem[BatchState, Cluster]):
         return f"{move}: {obstacle.status}, {obstacle.detail}"
 
     def render_text(self, state: BatchState, row: int) -> str:
+        if self.places_vms:
+            return render.pending_result(state.model, row, self._placeholders(state, row))
         return render.render_text(view_of_row(self.compiled_objective, state.model, row, self.clusters.example))
 
     def render_figure(self, state: BatchState, row: int) -> "Figure":
-        compiled_objective = self.compiled_objective
-        if self.places_vms:  # the terms count placeholders, so the first real resource is drawn instead
-            compiled_objective = compiled_objective._replace(
-                term_resource=np.zeros(1, np.int32), term_nodes=np.ones(1, np.int32)
-            )
+        weights = self._shown_objective
+        view = view_of_row(weights, state.model, row, self.clusters.example)
+        objective = None if weights.term_weight[0] > 0 else self.minimises
+        is_placeholder = self._placeholders(state, row)
+        return render.render_figure(view, state.model, row, term_rows(weights, 0), objective, is_placeholder)
 
-        view = view_of_row(compiled_objective, state.model, row, self.clusters.example)
-        counts_chunks = compiled_objective.term_weight[0] > 0 and not self.places_vms
-        objective = None if counts_chunks else self.minimises
-        return render.render_figure(view, state.model, row, term_rows(compiled_objective, 0), objective)
+    def _placeholders(self, state: BatchState, row: int) -> BoolArray:
+        """Return which of a row's machines only stand for waiting VMs, [N], without padding."""
+        alloc = state.model.alloc
+        return placeholders_of(self.compiled_objective, alloc.capacity[row, :, : alloc.n_bins[row]]).any(axis=0)
 
 
 def planning_problem(cluster: Cluster, objective: str, max_moves: int, goal: float | None = None) -> VMRescheduling:
@@ -392,13 +394,14 @@ def planning_problem(cluster: Cluster, objective: str, max_moves: int, goal: flo
 
     # Searches for chunks are faster without a price. If all moves cost the same, useless ones are removed afterwards.
     costs = cluster.cost[cluster.can_move]
-    counts_chunks = bool(Objective.parse(objective).terms)
+    parsed_objective = Objective.parse(objective)
+    counts_chunks = bool(parsed_objective.terms)
     if goal is not None or not costs.any() or (counts_chunks and len(np.unique(costs)) == 1):
         return problem
 
-    if objective == "balance":  # a little less imbalance is not worth a migration
+    if parsed_objective.name == "balance":  # a little less imbalance is not worth a migration
         return replace(problem, move_price=MIN_BALANCING_GAIN / float(costs.mean()))
-    if objective == "fill":  # nor is a sliver of a GPU
+    if parsed_objective.name == "fill":  # nor is a sliver of a GPU
         return replace(problem, move_price=MIN_FILL_GAIN / float(costs.mean()))
 
     coefficients = coefficients_of(cluster, problem.compiled_objective)

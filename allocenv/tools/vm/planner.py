@@ -15,7 +15,7 @@ from allocenv.problems.vm.cluster.text import count_of, resolve_machine_names, v
 from allocenv.problems.vm.overloads import pin_on_overloaded
 from allocenv.problems.vm.pending import placeholder_mask
 from allocenv.problems.vm.problem import VMRescheduling, planning_problem
-from allocenv.problems.vm.reward.objective import CompiledObjective
+from allocenv.problems.vm.reward.objective import CompiledObjective, Objective
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.packing.savings import SavingsPlan
 from allocenv.tools.vm.plan.assembly import make_plan
@@ -199,6 +199,8 @@ def _apply_request(snapshot: Cluster, request: PlanRequest) -> _Task:
         if objective == "empty" and (unknown_machines := machines_with_gpu_shares(prepared)):
             prepared = avoid_machines(prepared, unknown_machines)  # what a move there would cost is not known
             avoid = sorted({*avoid, *unknown_machines})
+
+    objective = Objective.parse(objective).name or objective  # from here on, `2*balance` is `balance`
     return _Task(with_real_limits(prepared), objective, drain_pms, avoid)
 
 

@@ -2,11 +2,10 @@
 
 from allocenv.planner import OutOfTimeError
 from allocenv.problems.vm.cluster.text import count_of
-from allocenv.problems.vm.reward.objective import Objective
+from allocenv.problems.vm.reward.objective import Objective, compile_objective
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.tools.vm.limits import Replanner
 from allocenv.tools.vm.plan.gpus import gpu_count
-from allocenv.tools.vm.plan.transfers import compile_for
 from allocenv.tools.vm.planner import SnapshotPlan
 
 MIN_FREED_GPUS = 0.1  # a smaller gain would not show in the report
@@ -23,7 +22,7 @@ def suggest_fill(planned: SnapshotPlan, replan: Replanner, max_moves: int) -> st
 
     snapshot = planned.snapshot
     stranded_to_beat = min(gpus.before.stranded, gpus.after.stranded) - MIN_FREED_GPUS
-    min_share = lower_bound(snapshot, compile_for(snapshot, Objective.parse("fill")), max_moves)
+    min_share = lower_bound(snapshot, compile_objective(Objective.parse("fill"), snapshot), max_moves)
     if min_share * gpus.before.free > stranded_to_beat:
         return ""
 

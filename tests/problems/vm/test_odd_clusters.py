@@ -95,7 +95,7 @@ def test_an_invalid_objective_is_refused_with_a_short_message(objective, message
 
 def test_a_chunk_larger_than_any_amount_is_refused():
     with pytest.raises(ValueError, match="chunk of cpu from 1 to 2147483647 units, got 3000000000"):
-        compile_objective(Objective.parse("cpu:3000000"), 2, ("cpu",), ())
+        compile_objective(Objective.parse("cpu:3000000"), build_cluster("x", [PM("a", ({"cpu": 1000},))], []))
 
 
 @pytest.mark.parametrize(

@@ -55,15 +55,23 @@ def test_the_move_limit_is_named_for_a_drain(tmp_path):
     assert "With --max-moves 3: 1 of 1 machines to drain" in plan_for(folder, max_moves=2, drain="c").planned.limit
 
 
-def test_the_goal_for_balance_is_the_standard_deviation_that_the_report_shows(tmp_path):
+@pytest.mark.parametrize("objective", ["balance", " 1*balance", "2*balance + balance", "balance + 0*cpu:4"])
+def test_the_goal_for_balance_is_the_standard_deviation_that_the_report_shows(objective, tmp_path):
     """Each move takes 12.5 points off the 50%. As a variance, that is 0.25, which would be below the goal already."""
     folder = tables(tmp_path, ["a,8,8,", "b,8,8,"], [f"x{index},a,1,1," for index in range(8)])
 
-    reached = plan_for(folder, objective="balance", goal=0.3)
-    missed = plan_for(folder, objective="balance", goal=0.3, max_moves=1)
+    reached = plan_for(folder, objective=objective, goal=0.3)
+    missed = plan_for(folder, objective=objective, goal=0.3, max_moves=1)
 
     assert "goes from 50.0% to 25.0% with 2 moves" in str(reached)
     assert "The goal was missed: the standard deviation is 37.5% after the plan, not 30.0%." in str(missed)
+
+
+def test_a_sum_with_balance_takes_no_goal_since_that_would_be_a_variance(tmp_path):
+    folder = tables(tmp_path, ["a,8,8,", "b,8,8,"], ["x,a,1,1,"])
+
+    with pytest.raises(allocenv.UserError, match="--objective balance alone"):
+        plan_for(folder, objective="balance + 0.01*empty", goal=0.3)
 
 
 def test_the_curve_has_the_prices_of_a_plan_that_places_pending_vms(tmp_path):

@@ -85,6 +85,15 @@ class Waiting:
 
 
 @dataclass(frozen=True)
+class PriorityLevel:
+    """The waiting VMs that count the same in the objective `pending`; see `pending.py`."""
+
+    resource: str  # the host-level resource of which each of their placeholders offers one chunk
+    chunk: int
+    weight: int  # what one of these VMs counts
+
+
+@dataclass(frozen=True)
 class Gang:
     """Waiting VMs that start only if enough of them get a machine."""
 
@@ -141,6 +150,7 @@ class Cluster:
     budget_limits: Mapping[str, int] = field(default_factory=dict)  # budget -> how many VMs may move at once
     waiting: tuple[Waiting, ...] = ()
     with_placeholders: "Cluster | None" = None  # the same cluster with its waiting VMs on placeholders: `pending.py`
+    priority_levels: tuple[PriorityLevel, ...] = field(default=(), compare=False)  # of placeholders; highest first
     notes: tuple[Note, ...] = ()  # what its reader has left out or assumed
     disks: Mapping[str, int] = field(default_factory=dict)  # VM id -> GiB of disks that a migration may have to copy
     preferences: tuple[PlacementRule, ...] = ()  # a plan may break these, but must say so
@@ -270,6 +280,22 @@ class Cluster:
                 if vm_id not in rule.daemon_hosts:
                     rules.setdefault(self.vm_index[vm_id], []).append(rule)
         return rules
+
+    @property
+    def resource_schema(self) -> tuple[int, tuple[str, ...], tuple[str, ...], tuple[PriorityLevel, ...]]:
+        """What the rows of `capacity` mean. An objective compiled for one cluster suits all with the same schema."""
+        return self.n_cells, self.cell_resources, self.host_resources, self.priority_levels
+
+    def describe_resources(self) -> str:
+        """Return the `resource_schema` in words."""
+        placeholder_resources = [level.resource for level in self.priority_levels]
+        names = [name for name in self.cell_resources + self.host_resources if name not in placeholder_resources]
+        text = f"{', '.join(names)} on {self.n_cells} NUMA node(s)"
+        if not self.priority_levels:
+            return text
+
+        weights = ", ".join(str(level.weight) for level in self.priority_levels)
+        return f"{text}, and up to {self.priority_levels[0].chunk - 1} pending VMs with the weights {weights}"
 
     def row_of(self, resource: str, cell: int = 0) -> int:
         """Return the row of `capacity` that holds a resource of the cell, or a host-level resource."""

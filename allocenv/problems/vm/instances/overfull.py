@@ -10,10 +10,9 @@ import numpy as np
 
 from allocenv.core import LongArray
 from allocenv.core.resource_state import UNPLACED
-from allocenv.problems.vm.cluster.builder import build_cluster
 from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster, Waiting
 from allocenv.problems.vm.model import Dimensions
-from allocenv.problems.vm.pending import MAX_PRIORITY_WEIGHT, add_placeholders
+from allocenv.problems.vm.pending import MAX_PRIORITY_WEIGHT, build_with_placeholders
 
 RESOURCES = ("cpu", "memory")
 N_PRIORITIES = 4
@@ -121,9 +120,8 @@ class OverfullSource:
             for index, rank in zip(waiting_indices.tolist(), ranks.tolist(), strict=True)
         ]
 
-        priority_weights = _priority_weights(self.max_waiting)
-        all_pms, all_vms = add_placeholders(pms, running_vms, waiting_vms, priority_weights, self.max_waiting)
-        return build_cluster("overfull", all_pms, all_vms)
+        weights = _priority_weights(self.max_waiting)
+        return build_with_placeholders("overfull", pms, running_vms, (), {}, waiting_vms, weights, self.max_waiting)
 
 
 def _priority_weights(max_waiting: int) -> dict[int, int]:

@@ -57,9 +57,9 @@ class FixedSource:
     names: tuple[str, ...] = ()  # of their files, if they come from a folder
 
     def __post_init__(self) -> None:
-        schemas = {(cluster.n_cells, cluster.cell_resources, cluster.host_resources) for cluster in self.clusters}
+        schemas = {cluster.resource_schema: cluster.describe_resources() for cluster in self.clusters}
         if len(schemas) != 1:
-            raise UserError(f"Expected clusters with the same cells and resources, got {sorted(schemas)}.")
+            raise UserError(f"Expected clusters with the same cells and resources, got {sorted(schemas.values())}.")
 
     @property
     def example(self) -> Cluster:
@@ -201,18 +201,13 @@ def _read_source(paths: Sequence[Path]) -> FixedSource:
     clusters = tuple(_read_cached(entry) for entry in entries)
     validate_distinct(entries, map(fingerprint, clusters))
 
-    first_resources = _describe_resources(clusters[0])
+    first_resources = clusters[0].describe_resources()
     for entry, cluster in zip(entries, clusters, strict=True):
-        resources = _describe_resources(cluster)
+        resources = cluster.describe_resources()
         if resources != first_resources:
             raise InputError(str(entry), "resources", resources, f"{first_resources}, as in {entries[0].name}")
 
     return FixedSource(clusters, tuple(distinct_names([entry.name for entry in entries], entries)))
-
-
-def _describe_resources(cluster: Cluster) -> str:
-    names = ", ".join([*cluster.cell_resources, *cluster.host_resources])
-    return f"{names} on {cluster.n_cells} NUMA node(s)"
 
 
 def _holds_snapshots(path: Path) -> bool:

@@ -1,7 +1,7 @@
 """Text and a picture of a cluster during its migrations.
 
 Both show the first term of the objective: for each cell, how many whole chunks fit into the free amount, and the
-remainder that no chunk can use.
+remainder that no chunk can use. Pending VMs are drawn on their placeholders (`pending.py`), after the machines.
 """
 
 import math
@@ -15,6 +15,7 @@ from allocenv.core.reporting.charts import (
     DARK,
     DECIDED,
     GAINED,
+    LIGHT_BLUE,
     NEUTRAL,
     OUTLINE,
     WASTED,
@@ -76,7 +77,19 @@ def headline(view: FragmentationView) -> str:
     return f"{view.chunk_name} fragment rate {change}, {count_of(view.n_moves, 'move')}"
 
 
-def render_figure(view: FragmentationView, state: State, row: int, rows: list[int], objective: str | None) -> "Figure":
+def pending_result(state: State, row: int, is_placeholder: BoolArray) -> str:
+    """Return a one-line summary of how many VMs are still pending, given which machines are placeholders, [N]."""
+    n_at_start = int(is_placeholder.sum())
+    n_pending = int(is_placeholder[state.alloc.bin_of[row, : state.alloc.n_items[row]]].sum())
+
+    start = f"Pending VMs: {n_at_start:,} at the start"
+    n_moves = int(state.n_moves[row])
+    return f"{start}, {n_pending:,} after {count_of(n_moves, 'move')}" if n_moves else start
+
+
+def render_figure(
+    view: FragmentationView, state: State, row: int, rows: list[int], objective: str | None, is_placeholder: BoolArray
+) -> "Figure":
     """Draw each machine as a group of columns, one for each cell, in which its VMs are stacked under the free amount.
 
     Args:
@@ -85,20 +98,28 @@ def render_figure(view: FragmentationView, state: State, row: int, rows: list[in
         row: the episode to draw.
         rows: the rows of the capacity that the view shows, one for each cell.
         objective: the name of an objective that counts no chunks; None if it does.
+        is_placeholder: which machines only stand for pending VMs, [N].
     """
+    has_pending = is_placeholder.any()
+    result = pending_result(state, row, is_placeholder) if has_pending else _result(view, state, row, objective)
+    figure = episode_figure(result, _decision(view, state, row, rows, is_placeholder))
+
     machines = _machines_to_draw(state, row, len(rows))
-    figure = episode_figure(_result(view, state, row, objective), _decision(view, state, row, rows))
+    real_machines = machines[~is_placeholder[machines]]
 
     xlabel = "machines"
     if len(rows) > 1:
         xlabel += f", with a column for each of their {view.cells_name}"
-    if len(machines) < len(view.active):
-        xlabel += f" ({len(machines)} of {len(view.active):,} are shown)"
+    if len(real_machines) < (n_real := np.count_nonzero(~is_placeholder)):
+        xlabel += f" ({len(real_machines)} of {n_real:,} are shown)"
+    if len(real_machines) < len(machines):
+        xlabel += ", and then the pending VMs"
     axes = add_panel(figure, (0.075, 0.21, 0.895, 0.64), xlabel, view.units_name)
 
-    grid = _arrange_machines(axes, machines, state.alloc.capacity[row, rows, : len(view.active)], view.unit)
-    _draw_free_amounts(axes, grid, view, counts_chunks=objective is None)
-    _draw_vms(axes, grid, state, row, rows)
+    capacity = state.alloc.capacity[row, rows, : len(view.active)]
+    grid = _arrange_machines(axes, machines, capacity, view.unit, is_placeholder)
+    _draw_free_amounts(axes, grid._replace(machines=real_machines), view, counts_chunks=objective is None)
+    _draw_vms(axes, grid, state, row, rows, is_placeholder)
     if state.n_moves[row]:
         _draw_last_move(axes, grid, view, state, row, rows)
 
@@ -106,6 +127,8 @@ def render_figure(view: FragmentationView, state: State, row: int, rows: list[in
     if objective is None:
         areas["free, but too small"] = areas.pop("free")
         areas[f"room for a new {view.chunk_name} VM"] = GAINED
+    if has_pending:
+        areas["pending"] = LIGHT_BLUE
     add_key(figure, areas)
     return figure
 
@@ -120,15 +143,19 @@ def _result(view: FragmentationView, state: State, row: int, objective: str | No
     return f"{start}, {view.count_chunks(view.after):,} after {moves}" if view.n_moves else start
 
 
-def _decision(view: FragmentationView, state: State, row: int, rows: list[int]) -> str:
+def _decision(view: FragmentationView, state: State, row: int, rows: list[int], is_placeholder: BoolArray) -> str:
     if view.n_moves == 0:
         return "No VM has moved yet."
 
     vm, source, variant = state.last_move[row]
     size = _demand(state, row, vm, variant)[rows].sum() / view.unit
+    amount = f"{size:g} {view.unit_name if size == 1 else view.units_name}"
     target = state.alloc.bin_of[row, vm]
+    if is_placeholder[source]:
+        return f"Latest decision: start a pending VM with {amount} on machine {target}."
+
     route = f"within machine {source}" if source == target else f"from machine {source} to machine {target}"
-    return f"Latest decision: move a VM with {size:g} {view.unit_name if size == 1 else view.units_name} {route}."
+    return f"Latest decision: move a VM with {amount} {route}."
 
 
 def _demand(state: State, row: int, vm: int, variant: int) -> IntArray:
@@ -159,7 +186,9 @@ def _machines_to_draw(state: State, row: int, n_cells: int) -> LongArray:
     return np.sort(np.argsort(-priority, kind="stable")[:n_shown])
 
 
-def _arrange_machines(axes: "Axes", machines: LongArray, capacity: IntArray, unit: int) -> MachineGrid:
+def _arrange_machines(
+    axes: "Axes", machines: LongArray, capacity: IntArray, unit: int, is_placeholder: BoolArray
+) -> MachineGrid:
     """Arrange the machines on shelves, and label the axes. The capacity is [K, N]."""
     n_cells = len(capacity)
     pitch = n_cells + MACHINE_GAP
@@ -178,7 +207,8 @@ def _arrange_machines(axes: "Axes", machines: LongArray, capacity: IntArray, uni
     axes.set(xlim=(-MACHINE_GAP, per_shelf * pitch), ylim=(floors[-1], height), xticks=[])
     axes.set_yticks([*floors, *(floors + height)], ["0"] * n_shelves + [f"{round(height / unit, 1):g}"] * n_shelves)
     if n_shelves == 1:
-        axes.set_xticks(position * pitch + n_cells / 2, [str(machine) for machine in machines])
+        is_real = ~is_placeholder[machines]
+        axes.set_xticks(position[is_real] * pitch + n_cells / 2, [str(machine) for machine in machines[is_real]])
     return MachineGrid(machines, x, y, capacity)
 
 
@@ -210,7 +240,9 @@ def _draw_free_amounts(axes: "Axes", grid: MachineGrid, view: FragmentationView,
             axes.text(x[i] + 0.5, y[i] + height[i] - 0.2 * line_height, label, style)
 
 
-def _draw_vms(axes: "Axes", grid: MachineGrid, state: State, row: int, rows: list[int]) -> None:
+def _draw_vms(
+    axes: "Axes", grid: MachineGrid, state: State, row: int, rows: list[int], is_placeholder: BoolArray
+) -> None:
     """Stack the VMs in their cells: the moved ones above the others, and the last one on top."""
     alloc = state.alloc
     layer = _has_moved(state, row).astype(int)
@@ -226,7 +258,7 @@ def _draw_vms(axes: "Axes", grid: MachineGrid, state: State, row: int, rows: lis
         demand = _demand(state, row, vm, alloc.variant_of[row, vm])[rows]
         for cell in np.flatnonzero(demand):
             boxes.append((grid.x[cell, machine], grid.y[machine] + used[cell, machine], demand[cell]))
-            colours.append((NEUTRAL, DARK, DECIDED)[layer[vm]])
+            colours.append(LIGHT_BLUE if is_placeholder[machine] else (NEUTRAL, DARK, DECIDED)[layer[vm]])
         used[:, machine] += demand
 
     x, y, heights = np.reshape(boxes, (-1, 3)).T

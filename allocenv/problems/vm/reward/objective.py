@@ -12,6 +12,9 @@ imbalance of 0.01 is a standard deviation of 10%, the measure of VMware DRS and 
 stabilization. Utilisation is what VMs request; measured CPU load is a third resource if the snapshot has it. The mean
 utilisation is constant, so the variance is a sum of squares minus a constant.
 
+`pending` counts the VMs that are still waiting for a machine. Each counts with the weight of its priority, which is 1
+for the lowest (`pending.py`).
+
 Every objective is therefore a constant minus a sum over machines. The environment and all solvers rely on this.
 
 An `Objective` is what the user asks for. `compile_objective` converts it to `CompiledObjective` in a cluster's integer
@@ -24,7 +27,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, IntArray, LongArray
+from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.jit import by_address
 from allocenv.problems.vm.cluster.cluster import INT_MAX, Cluster
 from allocenv.problems.vm.cluster.units import MEASURED_CPU, UNITS, is_gpu
@@ -39,9 +42,6 @@ ON_HOST = 0  # the cell count of a term whose resource is host-level
 BALANCED_RESOURCES = ("cpu", "memory")
 LOAD_SCALE = 1024.0  # loads are multiplied by this before they are rounded to integers
 TYPICAL_MOVE = 0.05  # the typical gain of a balancing move, in units of one machine's squared utilisation
-
-#: The resources that stand for waiting VMs are named "PREFIX{weight} of {chunk}"; see `pending.py`.
-PLACEHOLDER_RESOURCE = "place of a waiting VM worth "
 
 _SUMMAND = re.compile(
     r"(?:(?P<weight>\d*\.?\d+)\s*\*\s*)?"
@@ -113,10 +113,17 @@ class Objective:
         return cls(tuple(terms), empty=weights["empty"], balance=weights["balance"], fill=weights["fill"])
 
     @property
+    def name(self) -> str:
+        """`pending`, `empty`, `balance` or `fill` if the objective is that alone, with any weight; otherwise empty."""
+        weights = {"pending": self.pending, "empty": self.empty, "balance": self.balance, "fill": self.fill}
+        names = [name for name, weight in weights.items() if weight]
+        return names[0] if len(names) == 1 and not any(term.weight for term in self.terms) else ""
+
+    @property
     def description(self) -> str:
         """The kind of objective in words, without sizes and weights. Agents carry over between those of one kind."""
         if self.pending:
-            return "weighted share of pending VMs"
+            return "pending VMs, weighted by priority"
         if len(self.terms) + bool(self.empty) + bool(self.balance) + bool(self.fill) != 1:
             return "weighted sum of objectives"
         if self.empty:
@@ -166,6 +173,7 @@ class CompiledObjective(NamedTuple):
     term_chunk: IntArray  # [T]  what a chunk takes from each of its cells
     term_nodes: IntArray  # [T]  1, 2 or ON_HOST
     term_weight: Array  # [T]
+    is_pending: bool  # whether the terms count waiting VMs, and not fragments
     empty_weight: float
     load_rows: IntArray  # [L, cells]  the rows of each balanced resource, padded with -1
     load_weight: float  # the weight of the imbalance in each of these resources
@@ -177,14 +185,9 @@ class CompiledObjective(NamedTuple):
 
 
 def compile_objective(
-    objective: Objective,
-    n_cells: int,
-    cell_resources: tuple[str, ...],
-    host_resources: tuple[str, ...],
-    goal: float | None = None,
-    move_price: float = 0.0,
+    objective: Objective, cluster: Cluster, goal: float | None = None, move_price: float = 0.0
 ) -> CompiledObjective:
-    """Convert an objective to the integer units of clusters with these cells and resources.
+    """Convert an objective to the integer units of this cluster, and of all others with its `resource_schema`.
 
     The first term also sets the scale of the observation. So an objective without terms gets one of weight 0: one GPU
     for `fill` if there are GPUs, and otherwise DEFAULT_CHUNK units of the first resource.
@@ -192,8 +195,9 @@ def compile_objective(
     Raises:
         UserError: the machines lack a resource that the objective needs, or a chunk is too small or too large.
     """
-    if objective.pending:
-        objective = Objective(_pending_terms(host_resources))
+    n_cells = cluster.n_cells
+    cell_resources = cluster.cell_resources
+    host_resources = cluster.host_resources
 
     resource_names = cell_resources + host_resources
     gpus = [resource for resource in resource_names if is_gpu(resource)]
@@ -204,7 +208,7 @@ def compile_objective(
         default_term = ChunkTerm(resource_names[0], DEFAULT_CHUNK, weight=0.0)
         fill_unit = round(DEFAULT_CHUNK * UNITS.get(resource_names[0], 1))
 
-    terms = objective.terms or (default_term,)
+    terms = _pending_terms(cluster) if objective.pending else objective.terms or (default_term,)
     compiled_terms = [_compile_term(term, n_cells, cell_resources, host_resources) for term in terms]
     resources, chunks, nodes = zip(*compiled_terms, strict=True)
 
@@ -217,6 +221,7 @@ def compile_objective(
         term_chunk=np.array(chunks, np.int32),
         term_nodes=np.array(nodes, np.int32),
         term_weight=np.array([term.weight for term in terms], np.float64),
+        is_pending=objective.pending,
         empty_weight=float(objective.empty),
         load_rows=np.array(load_rows, np.int32).reshape(len(load_rows), max(n_cells, 1)),
         load_weight=objective.balance / max(len(load_rows), 1),
@@ -268,22 +273,17 @@ def _balanced_rows(n_cells: int, cell_resources: tuple[str, ...], host_resources
     return load_rows
 
 
-def placeholder_resource(weight: int, chunk: int) -> str:
-    """Return the name of the resource whose chunks count the placed VMs of one priority; see `pending.py`."""
-    return f"{PLACEHOLDER_RESOURCE}{weight} of {chunk}"
-
-
-def _pending_terms(host_resources: tuple[str, ...]) -> tuple[ChunkTerm, ...]:
-    """Return one term per priority level, parsed from the resource names made by `placeholder_resource`."""
-    terms = []
-    for name in host_resources:
-        if name.startswith(PLACEHOLDER_RESOURCE):
-            weight, _, chunk = name.removeprefix(PLACEHOLDER_RESOURCE).partition(" of ")
-            terms.append(ChunkTerm(name, int(chunk), weight=float(weight)))
-
-    if not terms:
+def _pending_terms(cluster: Cluster) -> tuple[ChunkTerm, ...]:
+    """Return one term for each priority level, whose chunks count the VMs that have been placed."""
+    if not cluster.priority_levels:
         raise UserError("Expected pending VMs or pods for the objective 'pending', found none.")
-    return tuple(sorted(terms, key=lambda term: -term.weight))
+    return tuple(ChunkTerm(level.resource, level.chunk, weight=level.weight) for level in cluster.priority_levels)
+
+
+def placeholders_of(weights: CompiledObjective, capacity: IntArray | LongArray) -> BoolArray:
+    """Return which machines are placeholders of each term's waiting VMs, [T, n], given their capacity, [R, n]."""
+    offers_chunk: BoolArray = capacity[weights.term_resource] >= weights.term_chunk[:, None]
+    return offers_chunk & weights.is_pending
 
 
 def term_rows(weights: CompiledObjective, term: int) -> list[int]:
@@ -338,7 +338,10 @@ def coefficients_from(
     chunk_value = np.zeros(len(weights.term_resource))
     for term, weight in enumerate(weights.term_weight):
         total_free = int(free[term_rows(weights, term)].sum(dtype=np.int64))
-        if total_free > 0:
+        if weights.is_pending:
+            base += float(weight) * int(placeholders_of(weights, capacity)[term].sum())
+            chunk_value[term] = weight
+        elif total_free > 0:
             base += float(weight)
             chunk_value[term] = (
                 weight * int(weights.term_chunk[term]) * max(int(weights.term_nodes[term]), 1) / total_free

@@ -12,6 +12,7 @@ from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.instances.families import FAMILY_SOURCE, PODS_SOURCE
 from allocenv.problems.vm.instances.sources import FixedSource
 from allocenv.problems.vm.problem import VMRescheduling
+from allocenv.problems.vm.reward.objective import Objective
 from allocenv.problems.vm.solvers.look_ahead import follow_rule
 
 GPU_OBJECTIVE = "gpu:1"
@@ -28,17 +29,18 @@ TUNED_SOURCES = {"cpu:16": FAMILY_SOURCE, "cpu:4": PODS_SOURCE}
 
 def solve_linearly(problem: VMRescheduling, cluster: Cluster, options: SolverOptions) -> Solution:
     """Follow the rule for one episode; see `follow_rule`."""
-    file = LINEAR_WEIGHTS.get(problem.objective, LINEAR_WEIGHTS["cpu:16"])
+    file = LINEAR_WEIGHTS.get(str(Objective.parse(problem.objective)), LINEAR_WEIGHTS["cpu:16"])
     return follow_rule(read_graph_rule(file), "linear", problem, cluster, options, SLOWDOWN)
 
 
 def is_tuned_for(problem: VMRescheduling) -> bool:
     """Return whether the problem's clusters are of a kind on which the rule beats `look_ahead`."""
-    if problem.objective == GPU_OBJECTIVE:
+    objective = str(Objective.parse(problem.objective))
+    if objective == GPU_OBJECTIVE:
         return True
 
     source = problem.clusters
     if problem.move_price > 0:
         return False
     clusters = source.clusters if isinstance(source, FixedSource) else [source.example]
-    return all(cluster.source == TUNED_SOURCES.get(problem.objective) for cluster in clusters)
+    return all(cluster.source == TUNED_SOURCES.get(objective) for cluster in clusters)

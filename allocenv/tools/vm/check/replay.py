@@ -18,11 +18,11 @@ from allocenv.problems.vm.mutable_cluster import (
 )
 from allocenv.problems.vm.pending import is_placeholder, place_waiting_last
 from allocenv.problems.vm.readers.pinning import POD_NOT_READY
-from allocenv.problems.vm.reward.objective import PLACEHOLDER_RESOURCE, CompiledObjective, Objective
+from allocenv.problems.vm.reward.objective import CompiledObjective, Objective, compile_objective
 from allocenv.tools.vm.plan.assembly import make_plan
 from allocenv.tools.vm.plan.document import REPAIR_PREFIX, Move, Pending, Plan
 from allocenv.tools.vm.plan.gpus import gpu_change
-from allocenv.tools.vm.plan.transfers import Transfer, compile_for, drop_useless
+from allocenv.tools.vm.plan.transfers import Transfer, drop_useless
 from allocenv.tools.vm.plan.violations import find_violations
 from allocenv.tools.vm.planner import PlanRequest, plan_snapshot
 from allocenv.tools.vm.search.drain import remaining_vms
@@ -302,10 +302,9 @@ class _Replay:
 def _compile_objective(cluster: Cluster, text: str) -> CompiledObjective:
     """Compile an objective. `pending` compiles to an empty objective if no VM is pending any more."""
     objective = Objective.parse(text)
-    has_placeholders = any(name.startswith(PLACEHOLDER_RESOURCE) for name in cluster.host_resources)
-    if objective.pending and not has_placeholders:
+    if objective.pending and not cluster.priority_levels:
         objective = Objective(())
-    return compile_for(cluster, objective)
+    return compile_objective(objective, cluster)
 
 
 def _match_replacements(plan: Plan, snapshot: Cluster, locations: Mapping[str, str]) -> dict[str, str]:

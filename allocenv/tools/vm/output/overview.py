@@ -12,11 +12,11 @@ from allocenv.problems.vm.cluster.text import count_of
 from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.render.figure import headline
 from allocenv.problems.vm.render.fragmentation import FragmentationView, count_moved, view_of_clusters
-from allocenv.problems.vm.reward.objective import ChunkTerm, CompiledObjective, Objective
+from allocenv.problems.vm.reward.objective import ChunkTerm, CompiledObjective, Objective, compile_objective
 from allocenv.tools.vm.output.picture import is_bookkeeping_resource
 from allocenv.tools.vm.plan.gpus import gpu_count
 from allocenv.tools.vm.plan.stranding import has_gpus, stranded_gpus
-from allocenv.tools.vm.plan.transfers import Transfer, compile_for
+from allocenv.tools.vm.plan.transfers import Transfer
 from allocenv.utils.display.plotting import DPI
 
 BEFORE_COLOUR = "#b5b5b5"
@@ -30,7 +30,7 @@ def draw_overview(cluster: Cluster, weights: CompiledObjective, transfers: Seque
     """
     if cluster.waiting:
         most_urgent = max(cluster.waiting, key=lambda entry: (not entry.reason, entry.priority))
-        weights = compile_for(cluster, Objective((_dominant_chunk(cluster, most_urgent.vm),)))
+        weights = compile_objective(Objective((_dominant_chunk(cluster, most_urgent.vm),)), cluster)
         transfers = [(vm, pm, variant) for vm, pm, variant in transfers if vm < cluster.n_vms]  # running VMs only
 
     if weights.fill_weight and has_gpus(cluster):

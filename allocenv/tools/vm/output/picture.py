@@ -11,8 +11,7 @@ from matplotlib.typing import ColorType
 
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.units import MEASURED_CPU, in_mib
-from allocenv.problems.vm.pending import placeholder_mask
-from allocenv.problems.vm.reward.objective import PLACEHOLDER_RESOURCE
+from allocenv.problems.vm.pending import PLACEHOLDER_RESOURCE, placeholder_mask
 from allocenv.tools.vm.output.report import without_uuid
 from allocenv.tools.vm.plan.document import Plan
 from allocenv.tools.vm.plan.transfers import Transfer, touched_machines

@@ -11,7 +11,8 @@ from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.units import in_mib
 from allocenv.problems.vm.constraints import HOST
 from allocenv.problems.vm.mutable_cluster import MutableCluster
-from allocenv.problems.vm.reward.objective import PLACEHOLDER_RESOURCE, CompiledObjective, Objective, compile_objective
+from allocenv.problems.vm.pending import PLACEHOLDER_RESOURCE
+from allocenv.problems.vm.reward.objective import CompiledObjective
 from allocenv.problems.vm.solvers.large.division import chains_of
 
 Transfer = tuple[int, int, int]  # the indices of a VM, its target machine, and its variant there
@@ -52,11 +53,6 @@ def total_demand(cluster: Cluster, vm: int) -> dict[str, int]:
             name, plain_amount = in_mib(resource, amount)
             demand[name] = ceil(plain_amount)  # an exact amount comes later, and replaces the rounded one
     return demand
-
-
-def compile_for(cluster: Cluster, objective: Objective) -> CompiledObjective:
-    """Compile the objective for this cluster, without a goal or a move price."""
-    return compile_objective(objective, cluster.n_cells, cluster.cell_resources, cluster.host_resources)
 
 
 def replay_transfers(

@@ -15,9 +15,9 @@ from allocenv.problems.vm.cluster.units import amount_text, in_mib
 from allocenv.problems.vm.mutable_cluster import MutableCluster
 from allocenv.problems.vm.pending import placeholder_mask
 from allocenv.problems.vm.problem import planning_problem
-from allocenv.problems.vm.reward.objective import BALANCED_RESOURCES, Objective
+from allocenv.problems.vm.reward.objective import BALANCED_RESOURCES, Objective, compile_objective
 from allocenv.problems.vm.solvers.sweeps import improve_in_sweeps
-from allocenv.tools.vm.plan.transfers import Transfer, compile_for, replay_transfers, total_demand
+from allocenv.tools.vm.plan.transfers import Transfer, replay_transfers, total_demand
 from allocenv.tools.vm.search.gpu_models import SEE_SWITCH, other_model_mask
 from allocenv.tools.vm.search.search import PortfolioSearch, SearchOutcome
 
@@ -110,7 +110,7 @@ def remaining_vms(
     if not machines:
         return stay_reasons
 
-    final = MutableCluster(cluster, compile_for(cluster, Objective(())))
+    final = MutableCluster(cluster, compile_objective(Objective(()), cluster))
     for transfer in transfers:
         final.move(*transfer)
 

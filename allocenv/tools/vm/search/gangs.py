@@ -18,10 +18,10 @@ from allocenv.planner import OutOfTimeError, PlanResult
 from allocenv.problems.vm.cluster.cluster import Cluster, Gang
 from allocenv.problems.vm.cluster.text import count_of
 from allocenv.problems.vm.mutable_cluster import MutableCluster
-from allocenv.problems.vm.pending import placeholder_mask, waiting_mask
+from allocenv.problems.vm.pending import PLACEHOLDER_RESOURCE, placeholder_mask, waiting_mask
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.pinning import OTHER_SCHEDULERS
-from allocenv.problems.vm.reward.objective import PLACEHOLDER_RESOURCE, CompiledObjective
+from allocenv.problems.vm.reward.objective import CompiledObjective
 from allocenv.tools.vm.plan.transfers import Transfer, drop_useless, replay_transfers
 from allocenv.tools.vm.search.scenarios import confine_vms
 from allocenv.tools.vm.search.search import PortfolioSearch, SearchOutcome, solution_without_actions, without_proofs

@@ -10,15 +10,21 @@ from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.units import UNITS, amount_text
 from allocenv.problems.vm.instances.sources import FixedSource
 from allocenv.problems.vm.problem import VMRescheduling
-from allocenv.problems.vm.reward.objective import CompiledObjective, Objective, objective_of, term_rows
+from allocenv.problems.vm.reward.objective import (
+    CompiledObjective,
+    Objective,
+    compile_objective,
+    objective_of,
+    term_rows,
+)
 from allocenv.problems.vm.solvers.greedy import greedy
 from allocenv.problems.vm.solvers.packing.drain import drain
 from allocenv.problems.vm.solvers.registry import SOLVERS
 from allocenv.tools.vm.plan.gpus import fill_obstacle
-from allocenv.tools.vm.plan.transfers import MIN_GAIN, compile_for
+from allocenv.tools.vm.plan.transfers import MIN_GAIN
 from allocenv.tools.vm.search.gpu_models import keep_gpu_models
 from allocenv.tools.vm.search.scenarios import prepare_for_objective
-from allocenv.utils.errors import UserError
+from allocenv.utils.errors import UserError, one_line
 
 STANDARD_CHUNK_CORES = 16  # the chunk size of the fragment rate in papers on VM rescheduling
 STANDARD_CHUNK = f"cpu:{STANDARD_CHUNK_CORES}"
@@ -117,7 +123,8 @@ def goal_value(cluster: Cluster, objective: str, goal: float) -> float:
     deviation, as in the report, whereas the objective is a variance.
 
     Raises:
-        UserError: a goal for `pending`, a standard deviation out of range, or no machine to empty.
+        UserError: a goal for `pending` or a sum with `balance`, a standard deviation out of range, or no machine to
+            empty.
     """
     if objective == "pending":
         raise UserError("--goal: expected an --objective with a value to reach, such as empty, not pending.")
@@ -125,6 +132,11 @@ def goal_value(cluster: Cluster, objective: str, goal: float) -> float:
         if not 0 <= goal < 1:
             raise UserError(f"--goal: expected a standard deviation such as 0.05, which means 5%, got {goal:g}.")
         return goal**2
+    if Objective.parse(objective).balance:
+        raise UserError(
+            f"--goal: for balance, a goal is a standard deviation, which the sum {one_line(objective)} is not. "
+            "Use --objective balance alone, or leave out the goal."
+        )
     if objective != "empty" or not np.isfinite(goal):
         return goal
     if goal <= 0:
@@ -143,7 +155,7 @@ def _can_improve(cluster: Cluster, objective: str, max_moves: int) -> bool:
     if not cluster.can_move.any():
         return False
 
-    compiled_objective = compile_for(cluster, Objective.parse(objective))
+    compiled_objective = compile_objective(Objective.parse(objective), cluster)
     probe_objective = compiled_objective._replace(goal=objective_of(cluster, compiled_objective) - MIN_GAIN)
     if compiled_objective.empty_weight:
         moves = drain(cluster, probe_objective, max_moves, MAX_PROBE_SECONDS)

@@ -7,10 +7,10 @@ from math import ceil
 import numpy as np
 
 from allocenv.core import BoolArray, LongArray
-from allocenv.problems.vm.cluster.cluster import INT_MAX, NO_GROUP, VM, Cluster, Waiting
+from allocenv.problems.vm.cluster.cluster import INT_MAX, NO_GROUP, VM, Cluster, PriorityLevel, Waiting
 from allocenv.problems.vm.cluster.units import UNITS, amount_text, in_mib
-from allocenv.problems.vm.pending import PLACEHOLDER_PREFIX
-from allocenv.problems.vm.reward.objective import ChunkTerm, Objective, placeholder_resource
+from allocenv.problems.vm.pending import PLACEHOLDER_PREFIX, PLACEHOLDER_RESOURCE
+from allocenv.problems.vm.reward.objective import ChunkTerm, Objective
 from allocenv.utils.errors import UserError, one_line
 from allocenv.utils.notes import Note, Weight
 
@@ -265,7 +265,8 @@ def _move_to_placeholders(cluster: Cluster, vms: LongArray) -> Cluster:
 
     return replace(
         cluster,
-        host_resources=(*cluster.host_resources, placeholder_resource(1, chunk)),
+        host_resources=(*cluster.host_resources, PLACEHOLDER_RESOURCE),
+        priority_levels=(PriorityLevel(PLACEHOLDER_RESOURCE, chunk, weight=1),),
         pm_ids=cluster.pm_ids + tuple(f"{PLACEHOLDER_PREFIX}{cluster.vm_ids[vm]}" for vm in vms),
         capacity=capacity.astype(np.int32),
         active=np.append(cluster.active, np.ones(n_waiting, np.bool_)),

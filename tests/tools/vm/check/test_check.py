@@ -34,7 +34,7 @@ from tests.support.small_clusters import random_cluster, random_moves
 
 
 def compiled_objective_of(cluster: Cluster, text: str = "cpu:16") -> CompiledObjective:
-    return compile_objective(Objective.parse(text), cluster.n_cells, cluster.cell_resources, cluster.host_resources)
+    return compile_objective(Objective.parse(text), cluster)
 
 
 def plan_of(cluster: Cluster, moves: list[tuple[int, int, int]], text: str = "cpu:16") -> Plan:

@@ -28,7 +28,7 @@ SAMPLE = DATA / "vm" / "plan.json"
 
 
 def compiled_objective_of(cluster: Cluster, text: str) -> CompiledObjective:
-    return compile_objective(Objective.parse(text), cluster.n_cells, cluster.cell_resources, cluster.host_resources)
+    return compile_objective(Objective.parse(text), cluster)
 
 
 def plan_of(cluster: Cluster, text: str, moves: list[tuple[int, int, int]], **extra) -> Plan:

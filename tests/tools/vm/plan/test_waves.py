@@ -14,9 +14,7 @@ from tests.support.small_clusters import random_cluster, random_moves
 
 
 def waves(cluster, steps, **caps) -> list[int]:
-    objective = compile_objective(
-        Objective.parse("cpu:16"), cluster.n_cells, cluster.cell_resources, cluster.host_resources
-    )
+    objective = compile_objective(Objective.parse("cpu:16"), cluster)
     return assign_waves(cluster, objective, steps, **caps)
 
 
