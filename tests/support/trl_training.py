@@ -60,6 +60,7 @@ def tiny_model():
         bos_token_id=1,
     )
     tokenizer = transformers.PreTrainedTokenizerFast(tokenizer_object=tokenizer, pad_token="<pad>", eos_token="<eos>")
+    tokenizer.chat_template = "{% for message in messages %}{{ message.content }} {% endfor %}"
     return transformers.LlamaForCausalLM(config), tokenizer
 
 

@@ -18,6 +18,7 @@ Other columns:
 Rollouts with an empty or NaN reward are skipped. Trainer log folders, with one file per step, can be read directly:
 
 - TRL's `log_completions`: Parquet files with step, prompt, completion, advantage and a column per reward function.
+  A prompt is a text or a list of chat messages.
   Each function may score only its own task's prompts. If several score one rollout, `--columns` has to choose.
 - verl's `rollout_data_dir`: JSON lines with input, output, gts, score and step. `turns.py` joins a rollout's turns.
 

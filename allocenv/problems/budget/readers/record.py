@@ -1,5 +1,6 @@
 """One line of a rollout log, and the validation of its fields."""
 
+import json
 from collections.abc import Mapping
 
 from allocenv.problems.budget.readers.columns import LogHeader
@@ -40,12 +41,14 @@ class LogRecord:
         return InputError(self.source, f"line {self.line}, field {field}", value, expected)
 
     def question(self) -> QuestionFields:
-        """Return the line's question. Its name may be the whole text of the prompt."""
+        """Return the line's question. Its name may be the whole text of the prompt, or its chat messages as JSON."""
         name = self.fields["prompt_id"]
         if type(name) is int:
             name = str(name)
+        if isinstance(name, list) and name and all(isinstance(message, dict) for message in name):
+            name = json.dumps(_without_nulls(name), ensure_ascii=False, sort_keys=True, default=str)
         if not isinstance(name, str) or not name:
-            raise self.error("prompt_id", name, "text")
+            raise self.error("prompt_id", name, "text, or a list of chat messages")
 
         # JSON may hold half of a surrogate pair, which could not be written to any file.
         return QuestionFields(name.encode(errors="replace").decode(), self.details)
@@ -129,3 +132,12 @@ def _parse_number(value: object) -> float | None:
         return float(value)
     except ValueError:
         return None
+
+
+def _without_nulls(value: object) -> object:
+    """Return messages without their null fields. Parquet gives each message the fields of all others in its file."""
+    if isinstance(value, list):
+        return [_without_nulls(item) for item in value]
+    if isinstance(value, dict):
+        return {key: _without_nulls(item) for key, item in value.items() if item is not None}
+    return value

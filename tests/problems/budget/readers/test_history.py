@@ -191,6 +191,23 @@ def test_other_columns_and_rollouts_without_a_reward_are_left_out(tmp_path, text
         read_history(tmp_path / "log", "uid")
 
 
+def test_a_chat_prompt_is_the_same_in_every_file_whatever_fields_other_messages_have(tmp_path):
+    pyarrow = pytest.importorskip("pyarrow")
+    parquet = pytest.importorskip("pyarrow.parquet")
+
+    system = {"role": "system", "content": "Think first."}
+    plain = [system, {"role": "user", "content": "1 + 1?"}]
+    named = [system, {"role": "user", "content": "2 + 2?", "name": "Ada"}]
+    for step, prompts in enumerate([[plain], [plain, named]]):
+        rows = [{"step": step, "prompt": prompt, "reward": reward} for prompt in prompts for reward in (0.0, 1.0)]
+        parquet.write_table(pyarrow.Table.from_pylist(rows), tmp_path / f"{step}.parquet")
+
+    history = read_history(tmp_path)
+
+    assert [json.loads(prompt_id) for prompt_id in history.ids] == [plain, named]
+    assert history.prompt.tolist() == [0, 0, 1]
+
+
 def test_the_folders_that_trl_and_verl_log_are_histories(tmp_path):
     pyarrow = pytest.importorskip("pyarrow")
     parquet = pytest.importorskip("pyarrow.parquet")

@@ -6,11 +6,13 @@ import signal
 import socket
 import subprocess
 import sys
+from collections import Counter
 
 import numpy as np
 import pytest
 import torch
 
+from allocenv.problems.budget.readers.history import read_history
 from allocenv.tools.budget.trainers.advantages import group_advantages
 from allocenv.tools.budget.trainers.trl import ChosenPrompts, RetriedPrompts, UnequalGroups
 from tests.support.paths import ROOT
@@ -96,6 +98,34 @@ def test_failed_prompts_are_retried_within_the_step_and_form_one_group(training,
     assert n_late_successes > 0
     assert trainer.allocator.stats()["rollouts"] == 12 * 16
     assert list(trainer._logs["advantages"]) == pytest.approx(trainer.batches[-1]["advantages"], abs=1e-5)
+
+
+@all_mixins
+@pytest.mark.parametrize("is_chat", [False, True], ids=["text", "chat"])
+def test_the_log_of_completions_is_read_as_a_history(training, tmp_path, mixin, is_chat):
+    prompts = [f"{index // 8} {index % 8}" for index in range(training.N_QUESTIONS)]
+    if is_chat:
+        prompts = [[{"role": "system", "content": "7 7"}, {"role": "user", "content": text}] for text in prompts]
+    dataset = training.datasets.Dataset.from_dict({"prompt": prompts, "question": range(len(prompts))})
+
+    n_rollouts = Counter()
+    n_correct = Counter()
+
+    def correct(question, **columns):
+        rewards = training.correct(question=question, **columns)
+        n_rollouts.update(question)
+        n_correct.update(index for index, reward in zip(question, rewards, strict=True) if reward)
+        return rewards
+
+    options = {"log_completions": True, "logging_steps": 1, "max_steps": 6, "save_strategy": "no"}
+    training.make_trainer(tmp_path, mixin, correct, dataset=dataset, **options).train()
+
+    history = read_history(tmp_path / "completions")
+
+    questions = [prompts.index(json.loads(name) if is_chat else name) for name in history.ids]
+    assert sorted(questions) == sorted(n_rollouts)
+    assert np.bincount(history.prompt, history.rollouts).tolist() == [n_rollouts[index] for index in questions]
+    assert np.bincount(history.prompt, history.correct).tolist() == [n_correct[index] for index in questions]
 
 
 def test_rounds_of_different_lengths_are_joined_as_if_they_were_generated_together(training, tmp_path):
