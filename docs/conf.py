@@ -3,8 +3,8 @@
 import sys
 from pathlib import Path
 
+from allocenv.cli.environment_page import environment_page
 from allocenv.problems.registry import REGISTRY
-from allocenv.wrappers.page import environment_page
 
 sys.path.append(str(Path(__file__).parent))
 from command_line import command_line_page

@@ -12,6 +12,7 @@ from allocenv.agents.config import configs_for_problem, describe_config, format_
 from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.registry import AGENTS
 from allocenv.agents.solvers.pretrained import pretrained_solvers
+from allocenv.cli.environment_page import environment_page, feature_lists
 from allocenv.core import Problem
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.solving.resampling import RESAMPLING
@@ -19,7 +20,6 @@ from allocenv.core.solving.rollout import PolicySolver
 from allocenv.heuristics import GENERAL_DESCRIPTIONS, GENERAL_SOLVERS
 from allocenv.problems.registry import PROBLEMS, REGISTRY, built_in, scale_methods, solvers_of, spec_of
 from allocenv.utils.display.console import report_console
-from allocenv.wrappers.page import environment_page, feature_lists
 
 
 def print_overview() -> None:
@@ -58,7 +58,7 @@ def print_problem(name: str, details: bool) -> None:
         console.print(_describe_scale(f"With {', '.join(format_assignments(params))}", type(problem)(**params)))
 
     console.print()
-    console.print(_description_table("Baselines, for `evaluate --against`", _baseline_descriptions(problem)))
+    console.print(_description_table("Baselines, for `evaluate --against`", baseline_descriptions(problem)))
     console.print()
 
     parent = built_in(type(problem)) or name
@@ -112,7 +112,7 @@ def _describe_scale(heading: str, problem: Problem) -> str:
     return f"{objective}\n  The naive baseline is {naive}, and the best heuristic is {rule}."
 
 
-def _baseline_descriptions(problem: Problem) -> dict[str, str]:
+def baseline_descriptions(problem: Problem) -> dict[str, str]:
     """Return what each baseline does. A user's heuristic or solver has the first line of its docstring."""
     spec = spec_of(problem)
     solvers = solvers_of(problem)

@@ -10,10 +10,10 @@ from gymnasium.utils.env_checker import check_env
 from gymnasium.vector import AutoresetMode, SyncVectorEnv
 
 import allocenv
+from allocenv.cli.environment_page import environment_page
 from allocenv.core.problem.graph_variants import own_schema
 from allocenv.heuristics import random_legal
 from allocenv.problems.registry import REGISTRY
-from allocenv.wrappers.page import environment_page
 from tests.support.graph_knapsack import GraphKnap
 from tests.support.training import SMALL_PARAMS
 

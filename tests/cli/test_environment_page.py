@@ -6,9 +6,9 @@ import re
 import pytest
 
 import allocenv
+from allocenv.cli.environment_page import environment_page, split_sections
 from allocenv.core import FeatureNames
 from allocenv.problems.registry import PROBLEMS, REGISTRY
-from allocenv.wrappers.page import environment_page, split_sections
 
 SECTIONS = [
     "Action space",
