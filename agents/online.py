@@ -28,14 +28,14 @@ class OnlineParams:
     """The hyperparameters of Q-learning, for each of the agent's networks. None stands for the paper's value.
 
     Args:
-        learning_rate: Adam's step size.
+        learning_rate: Adam's step size; 0 switches learning off.
         gamma: the discount factor.
         epsilon: the probability of a random action.
         batch_size: the number of transitions in a gradient step.
         gradient_steps: the number of gradient steps in a training round.
     """
 
-    learning_rate: Annotated[float, Meta(gt=0, le=1)] | None = None
+    learning_rate: UnitInterval | None = None
     gamma: Annotated[float, Meta(ge=0, lt=1)] | None = None
     epsilon: UnitInterval | None = None
     batch_size: Size | None = None
@@ -47,7 +47,7 @@ class PageValueParams:
     """The settings of `page_value`. None stands for the value that suits what moves cost on the system.
 
     Args:
-        learning_rate: Adam's step size.
+        learning_rate: Adam's step size; 0 switches learning off.
         batch_size: the number of examples in each network's gradient step.
         horizon: the time in which the discount of a later use falls to 1 / e. Its unit is the time in which requests
             access as many pages as the fastest device holds.
@@ -57,7 +57,7 @@ class PageValueParams:
         eviction_weight: the weight of the time to evict, in that price and in the choice of victims.
     """
 
-    learning_rate: Annotated[float, Meta(gt=0, le=1)] | None = None
+    learning_rate: UnitInterval | None = None
     batch_size: Size | None = None
     horizon: Threshold | None = None
     write_weight: UnitInterval | None = None

@@ -167,7 +167,7 @@ print(count.n)
 """
     n_compilations = int(run_python("-c", code, environment=environment_with_cache(tmp_path)))
 
-    assert 0 < n_compilations <= 120
+    assert 0 < n_compilations <= 140  # about 120, with room for a few new kernels
 
 
 def test_the_digest_ignores_the_file_the_line_and_the_docstring():

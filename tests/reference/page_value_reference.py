@@ -13,6 +13,7 @@ from tests.reference.storage_history_reference import TIME_CONSTANTS
 
 MAX_USES = 30.0
 OUTCOME_DELAY = 500
+PREFETCH_LIFETIME = 0.3
 
 
 class SlowNetwork:
@@ -90,15 +91,16 @@ class SlowUseForecast:
 class SlowReadForecast:
     """The forecast of an extent's read. An example is (features, page, the request that suggested it)."""
 
-    def __init__(self, network, requests, examples, settings):
+    def __init__(self, network, requests, examples, capacity, settings):
         self.network = SlowNetwork(network, settings.learning_rate)
         self.requests = requests
         self.examples = examples
+        self.capacity = capacity
         self.settings = settings
 
     def learn(self, now, rng):
         """Take a gradient step after the request `now`, and return the loss."""
-        newest_first = [example for example in reversed(self.examples) if example[2] + OUTCOME_DELAY <= now]
+        newest_first = [example for example in reversed(self.examples) if self.end_of_wait(example[2]) <= now]
 
         losses = []
         for _ in range(self.settings.batch_size):
@@ -107,7 +109,14 @@ class SlowReadForecast:
             losses.append(torch.nn.functional.binary_cross_entropy_with_logits(self.network(features), label))
         return self.network.descend(losses, self.settings.batch_size)
 
+    def end_of_wait(self, request):
+        """Return the last request that counts for an example which this request has suggested."""
+        for later in range(request + 1, request + OUTCOME_DELAY):
+            if self.requests.n_pages[request + 1 : later + 1].sum() / self.capacity >= PREFETCH_LIFETIME:
+                return later
+        return request + OUTCOME_DELAY
+
     def is_read_after(self, page, request):
-        later_requests = range(request + 1, request + OUTCOME_DELAY + 1)
+        later_requests = range(request + 1, self.end_of_wait(request) + 1)
         reads = (later for later in later_requests if not self.requests.is_write[later])
         return any(page in pages_of(self.requests, read) for read in reads)

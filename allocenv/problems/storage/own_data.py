@@ -14,6 +14,7 @@ from allocenv.problems.storage.simulator.simulation import MIN_RELIABLE_REQUESTS
 from allocenv.problems.storage.solvers.heat_tuning import tune_heat
 from allocenv.problems.storage.solvers.registry import TUNED_HEAT
 from allocenv.utils.hashing import fingerprint
+from allocenv.utils.notes import Weight
 
 # By default, only the start of a long trace is read. Warming up takes time for each earlier request, and each
 # environment takes 33 bytes for each page.
@@ -45,7 +46,8 @@ def split(problem: Storage) -> DataSplit:
     if len(traces) == 1:
         held_out = f"requests {len(traces[0]) // 2 + 1:,} to {len(traces[0]):,} of {problem.source}"
 
-    notes = [str(note) for note in problem.source_traces.notes]
+    # The reader has already logged the invalid lines that it skipped, which are a detail.
+    notes = [str(note) for note in problem.source_traces.notes if note.weight > Weight.DETAIL]
     if max(map(len, traces)) != problem.max_requests:
         return DataSplit(held_out, note=" ".join(notes))
 

@@ -9,17 +9,21 @@ from hypothesis import strategies as st
 
 from allocenv.jit.random import make_rng
 from allocenv.problems.storage.instances.sets import replay_of, with_other_future
+from allocenv.problems.storage.simulator.history import history_of
 from allocenv.problems.storage.simulator.prefetch import with_room_to_prefetch
 from allocenv.problems.storage.simulator.simulation import Simulation, measure_second_half
 from allocenv.problems.storage.simulator.system import ACCOUNTING, System
 from allocenv.problems.storage.solvers.page_value.agent import PageValue, default_settings
-from allocenv.problems.storage.solvers.page_value.extent_reads import learn_reads
+from allocenv.problems.storage.solvers.page_value.extent_reads import (
+    OUTCOME_DELAY,
+    learn_reads,
+    new_read_forecast,
+    record_read,
+)
 from allocenv.problems.storage.solvers.page_value.page_uses import learn_uses
 from tests.reference.page_value_reference import SlowReadForecast, SlowUseForecast
 from tests.support.storage_systems import simulate
 from tests.support.storage_traces import random_trace, trace_of
-
-pytestmark = pytest.mark.slow
 
 N_REQUESTS = 900  # enough for the first extents to get their labels
 N_STEPS = 3
@@ -63,6 +67,7 @@ def learned_over_untrained(trace, system):
     return learned_us / untrained_us
 
 
+@pytest.mark.slow
 @settings(max_examples=40)
 @given(system=systems, first_changed=st.integers(1, N_REQUESTS - 100), seed=seeds)
 def test_changing_later_requests_changes_no_earlier_latency(system, first_changed, seed):
@@ -77,6 +82,7 @@ def test_changing_later_requests_changes_no_earlier_latency(system, first_change
     assert not np.array_equal(latencies, other_latencies)
 
 
+@pytest.mark.slow
 @settings(max_examples=10)
 @given(seed=seeds)
 def test_the_forecast_of_uses_learns_as_the_reference_does(seed):
@@ -98,16 +104,18 @@ def test_the_forecast_of_uses_learns_as_the_reference_does(seed):
         assert agent.uses.network.training_weights == pytest.approx(twin.network.weights.tolist(), abs=1e-6)
 
 
+@pytest.mark.slow
 @settings(max_examples=10)
 @given(seed=seeds)
 def test_the_forecast_of_reads_learns_as_the_reference_does(seed):
     rng = np.random.default_rng(seed)
     trace = spread_trace(rng)
     forecast = served_without_learning(trace, "extent_reads", rng).reads
+    capacity = IDLE_SYSTEM.compile(trace).capacity[0]
     params = default_settings(IDLE_SYSTEM)
 
     examples = list(zip(forecast.features, forecast.page, forecast.request, strict=True))[: forecast.n_added[0]]
-    twin = SlowReadForecast(forecast.network, trace.requests, examples, params)
+    twin = SlowReadForecast(forecast.network, trace.requests, examples, capacity, params)
 
     for step in range(N_STEPS):
         loss = learn_reads(forecast, params.learning_rate, params.batch_size, make_rng(step))
@@ -138,6 +146,34 @@ def test_it_learns_not_to_wear_the_fast_device_with_extents_that_are_never_read(
     )
 
     assert learned < 0.05 * unlearned
+
+
+def test_it_does_not_prefetch_what_a_small_device_evicts_before_it_is_read():
+    """Reads are random, so nearly every page is read within 500 requests, but only a tenth of them fit."""
+    pages = 2 * np.random.default_rng(0).integers(500, size=4000)
+    trace = with_room_to_prefetch(trace_of(pages, n_pages=2, time_us=5000 * np.arange(len(pages))))
+    system = replace(IDLE_SYSTEM, wear_price=2.0)
+
+    summary = measure_second_half(trace, system, PageValue(trace, system))
+
+    assert summary.promoted < 0.5 * summary.requests
+
+
+@pytest.mark.parametrize(("capacity", "is_labelled_as_read"), [(10_000, True), (100, False)])
+def test_a_read_counts_only_while_the_prefetched_page_would_still_be_there(capacity, is_labelled_as_read):
+    """Request 0 suggests page 200, which request 200 reads."""
+    trace = trace_of(np.arange(OUTCOME_DELAY + 1))
+    history = history_of(trace.requests, System.from_names("H,M").compile(trace))
+    history.clock[:] = np.arange(len(trace)) / capacity
+
+    forecast = new_read_forecast(trace.n_pages, np.random.default_rng(0))
+    forecast.page[0] = 200
+    forecast.n_added[0] = 1
+    for request in range(1, len(trace)):
+        record_read(trace.requests, history, forecast, request)
+
+    assert forecast.n_labelled[0] == 1
+    assert forecast.was_read[0] == is_labelled_as_read
 
 
 def test_it_learns_to_read_a_slow_scan_ahead_even_if_wear_is_expensive():
