@@ -18,7 +18,7 @@ from allocenv.agents.engines.options import EngineOptions
 from allocenv.core import Problem
 from allocenv.core.instances.instance_sets import TEST
 from allocenv.core.solving.clock import validate_seconds
-from allocenv.evaluation.inputs.baselines import FOR_VERDICT, MAIN, pretrained_starts, split_own_rules
+from allocenv.evaluation.inputs.baselines import FOR_VERDICT, MAIN, is_baseline_name, pretrained_starts, split_own_rules
 from allocenv.evaluation.inputs.setting import Instances, choose_setting
 from allocenv.evaluation.inputs.subjects import Subject, find_subjects
 from allocenv.evaluation.inputs.train_results import all_runs, runs_apart
@@ -361,7 +361,7 @@ def watch(
     Args:
         problem: a run, or a folder of runs with one setting, whose best agent is shown. Or a problem, as for
             `evaluate`: without an `agent`, its pretrained agent is shown, or else its best heuristic.
-        agent: anything that `load` accepts.
+        agent: anything that `load` accepts, or the name of one of the problem's baselines, such as `page_value`.
         instances: as for `evaluate`; by default the test set.
         frames: the most frames. A longer episode skips decisions.
         progress: whether to show a progress bar.
@@ -382,13 +382,15 @@ def watch(
     if subject.runs and agent is not None:
         raise UserError(f"Name either a run or an agent. For this agent, name the problem, {subject.problem_name}.")
 
-    groups = subject.agent_groups(_agent_groups(agent))
+    is_name = isinstance(agent, str) and not os.path.exists(agent)
+    baseline = str(agent) if is_name and is_baseline_name(subject.problem_class, str(agent)) else None
+    groups = subject.agent_groups({} if baseline else _agent_groups(agent))
     params_for_files = partial(_params_for_files, subject)
     setting = choose_setting(subject.problem, subject.params, instances, N_CANDIDATES, groups, params_for_files)
     (job,) = plan_jobs([subject], lambda _: EvaluationJob(setting, groups, NAIVE, 1.0, seed=0, seeds=1), reference=None)
 
     with progress_bar(report_console(force_jupyter=False, quiet=not progress)) as show_progress:
-        return animate(job, frames, show_progress)
+        return animate(job, baseline, frames, show_progress)
 
 
 def benchmark(

@@ -301,6 +301,24 @@ def test_the_sets_test_and_validation_exist_and_differ(name):
     assert test.isdisjoint(validation)
 
 
+def listed_sets():
+    """Yield each problem with each of its sets. Those that are not synthetic need the real data."""
+    for name in REGISTRY:
+        spec = spec_of(allocenv.PROBLEMS[name])
+        for set_name in spec.instance_sets:
+            yield pytest.param(name, set_name, marks=pytest.mark.data if set_name in spec.origins else ())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("name", "set_name"), [*listed_sets()])
+def test_the_objective_differs_between_the_instances_of_a_listed_set(name, set_name):
+    """An objective that is compiled for other instances is easily the same for all."""
+    rows = allocenv.evaluate(name, instances=set_name, against="naive", limit=3, progress=False, processes=1).rows
+
+    assert all(row.legal and np.isfinite(row.objective) for row in rows)
+    assert len(rows) == 1 or len({row.objective for row in rows}) > 1
+
+
 @pytest.mark.slow
 @every_problem
 def test_a_loop_over_the_test_set_agrees_with_evaluate(name):

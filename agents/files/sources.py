@@ -5,7 +5,7 @@ from typing import Literal, NamedTuple
 
 from allocenv.agents.files.model_cards import model_cards, weights_file
 from allocenv.agents.files.runs import CHECKPOINTS_FOLDER, find_runs, is_run
-from allocenv.problems.registry import built_in_names, form_name, problem_of_env_id
+from allocenv.problems.registry import PROBLEMS, built_in_names, form_name, problem_of_env_id, spec_of
 from allocenv.utils.display.spelling import did_you_mean
 
 
@@ -57,6 +57,8 @@ def source_hint(source: str) -> str:
     # `allocenv list PROBLEM` and `--against` leave out the problem's name, which is needed here.
     if full_names := [name for name in model_cards() if name.partition("_")[2] == source]:
         return f"; the pretrained agents of that name are {', '.join(full_names)}"
+    if problems := [name for name in PROBLEMS if source in spec_of(PROBLEMS[name]).solver_descriptions]:
+        return f"; that is a baseline of {' and '.join(problems)}, which `evaluate` takes under --against"
     return f"; there is no such file{did_you_mean(str(path), model_cards())}"
 
 

@@ -31,7 +31,7 @@ GROUP_EPILOG = "For the details and options of a command, add --help after its n
 
 #: A keyword argument in the message of an `ArgumentError`, such as `out` or `engine='ray'`.
 _KEYWORD_ARGUMENT = re.compile(
-    r"`(?P<name>address|against|agents|beam|budget|compare|engine|export|leaderboard|"
+    r"`(?P<name>address|against|agents?|beam|budget|compare|engine|export|leaderboard|"
     r"limit|out|processes|quick|real|reference|resume|rule|sampled|seconds|seed|seeds|tasks|validation|widen)"
     r"(?:='(?P<value>\w+)'|(?P<is_off>=False))?`"
 )

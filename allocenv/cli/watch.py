@@ -19,7 +19,9 @@ def watch_command(
     problem: Annotated[
         str, typer.Argument(metavar="PROBLEM|RUN", help="A run, or a problem for its pretrained agent.")
     ],
-    agent: Annotated[str | None, typer.Option(help=f"Another agent for the problem: {options.AGENT_SOURCES}.")] = None,
+    agent: Annotated[
+        str | None, typer.Option(help=f"Another method for the problem: a baseline's name, {options.AGENT_SOURCES}.")
+    ] = None,
     instances: options.Instances = None,
     set_: options.Params = None,
     out: Annotated[Path | None, typer.Option(help="The GIF file (default: out/PROBLEM.gif).")] = None,
@@ -31,4 +33,4 @@ def watch_command(
     animation = allocenv.watch(problem, agent, instances=instances, params=options.parse_settings(set_))
     file = out or DEFAULT_FOLDER / f"{_NOT_IN_FILE_NAME.sub('-', animation.name)}.gif"
     animation.save(file)
-    print_lines(report_console(), [animation.caption, f"Written: {file}"])
+    print_lines(report_console(), [animation.caption, *animation.notes, f"Written: {file}"])

@@ -19,6 +19,7 @@ from allocenv.problems.storage.instances import sources
 from allocenv.problems.storage.instances.sets import replay_of
 from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.readers.write import write_trace
+from allocenv.utils.notes import Weight
 from tests.support.training import untrained_agent
 
 N_REQUESTS = 2400
@@ -52,6 +53,46 @@ def test_an_online_agent_trains_with_curves_and_keeps_what_it_has_learned(name, 
 
     table = allocenv.evaluate("storage", {"mine": trained}, against="slow_only", instances=trace_file).to_pandas()
     assert table.valid.all()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("name", "network"), [("sibyl", "placement"), ("page_value", "page_uses")])
+def test_a_learning_rate_of_zero_leaves_an_online_agent_untrained(name, network, trace_file, tmp_path):
+    settings = {"train.total_steps": N_REQUESTS, "train.figures": False, "agent_params.learning_rate": 0}
+
+    agent = allocenv.load(train(f"storage/{name}", trace_file, tmp_path, **settings) / "checkpoints" / "last")
+
+    assert np.array_equal(agent.weights[network], untrained_agent(agent.config).weights()[network])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("against", "loop", "expected"),
+    [
+        ("heat,pretrained,migration", "open", [("pretrained", Weight.CAUTION)]),
+        ("page_value,oracle_placement", "open", [("oracle_placement", Weight.CAUTION)]),
+        ("linear,frequency", "open", [("frequency", Weight.SETTING)]),
+        ("slow_only,heat,oracle_prefetch", "open", []),
+        ("lru,pretrained", "open", []),
+        ("heat,pretrained", "closed", []),
+    ],
+)
+def test_a_table_names_the_methods_that_cannot_prefetch_if_others_can(against, loop, expected, trace_file):
+    results = allocenv.evaluate("storage", against=against, instances=trace_file, loop=loop, progress=False)
+
+    notes = [note for note in results.notes if "cannot prefetch" in note.text]
+    assert [(note.text.partition(" cannot")[0], note.weight) for note in notes] == expected
+
+
+@pytest.mark.slow
+def test_a_run_of_page_value_prefetches_in_mode_placement_and_so_does_its_oracle(trace_file, tmp_path):
+    run = train("storage/page_value", trace_file, tmp_path, **{"train.total_steps": N_REQUESTS, "train.figures": False})
+
+    results = allocenv.evaluate(run, against="main", progress=False)
+
+    (note,) = (note for note in results.notes if "cannot prefetch" in note.text)
+    assert "page_value" not in note.text.partition(" cannot")[0]
+    assert [method for method in results.methods if method.startswith("oracle")] == ["oracle_prefetch"]
 
 
 @pytest.mark.slow

@@ -305,7 +305,7 @@ def test_invalid_lines_are_skipped_only_on_request_and_are_counted(cli, fails, t
     ("arguments", "message"),
     [
         (("--against", "lruu"), "did you mean `lru`?"),
-        (("--against", "no_prefetch"), "no_prefetch works only if you set the problem's loop="),
+        (("--against", "no_prefetch"), "no_prefetch cannot play where loop is closed, but it can where loop is open"),
         (("--set", "devices=H,missing.json"), "missing.json: there is no such file"),
         (("--set", "shares=100"), "or sizes such as 100GB or 64GiB; got '100"),
         (("--set", "loop=knot"), "Expected loop"),
@@ -348,3 +348,16 @@ def test_list_names_policies_traces_and_devices(cli):
     assert status == 0
     for name in ("oracle_cost_aware", "like_cloudphysics_writes", "L_SSD"):
         assert name in out
+
+
+@pytest.mark.slow
+def test_training_on_a_file_reports_its_skipped_lines_once(cli, caplog, tmp_path):
+    file = tmp_path / "broken.csv"
+    write_skewed_trace(file, 600)
+    file.write_text(file.read_text() + "garbage,x\n")
+
+    settings = ("skip_bad=true", "train.figures=false", "train.n_envs=2", "agent_params.n_steps=8")
+    status, out, err = cli("train", "storage", "--input", file, "--steps", 16, *(f"--set={text}" for text in settings))
+
+    assert status == 0, err
+    assert (out + err + caplog.text).count("Skipped 1 invalid") == 1

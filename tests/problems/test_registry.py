@@ -37,5 +37,5 @@ def test_pretrained_agents_for_other_features_are_named():
 
     allocenv.register(replace(spec_of(VMRescheduling), problem=OneMoreFeature))  # its baselines then play on itself
 
-    with pytest.raises(ValueError, match=r"trained with other features: .*vm_two_stage"):
+    with pytest.raises(ValueError, match="two_stage was trained with other features"):
         allocenv.evaluate(OneMoreFeature(n_pms=4), against="two_stage", limit=1)

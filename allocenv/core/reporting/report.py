@@ -88,6 +88,8 @@ class Report(NamedTuple):
         metric_labels: what the HTML report calls each metric, with its unit. By default it shows the metric's name.
         outside_training: (problem, an agent's parameters in training) -> a difference between the two that may
             impair the agent, in words that follow "was trained"; empty if there is none.
+        missing_power: (the problem as a method plays it, the name of a baseline or of a run's agent) -> what other
+            methods may do and this one may not, in words that follow "cannot"; empty if there is nothing.
         best_known: the best known objective by the name of an instance, with its natural sign. Tables then show gaps.
         advice_caveat: words that precede "use METHOD" in the advice, if the objective is only a proxy.
         more_data_hint: a sentence on which files count as independent, for when there are too few to decide.
@@ -104,6 +106,7 @@ class Report(NamedTuple):
     best_known: Mapping[str, float] = {}
     metric_labels: Mapping[str, str] = {}
     outside_training: Callable[[Any, Mapping[str, Any]], str] = lambda problem, training_params: ""
+    missing_power: Callable[[Any, str], str] = lambda problem, method: ""
     advice_caveat: str = ""
     more_data_hint: str = ""
     clock: Clock = DECISIONS

@@ -1,6 +1,7 @@
 """The methods that an evaluation compares agents with, and how `against` chooses among them."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TypeAlias
 
@@ -8,8 +9,9 @@ from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config import format_assignments
 from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.solvers.portfolio import default_portfolio
-from allocenv.agents.solvers.pretrained import needed_params, pretrained_solvers, pretrained_with_other_features
+from allocenv.agents.solvers.pretrained import pretrained_obstacle, pretrained_rows, pretrained_solvers
 from allocenv.core import Instance, Problem
+from allocenv.core.problem.interface import with_interface
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.solving.resampling import RESAMPLING
 from allocenv.core.solving.rollout import PolicySolver
@@ -18,7 +20,7 @@ from allocenv.evaluation import kinds
 from allocenv.evaluation.kinds import RANDOM
 from allocenv.heuristics import GENERAL_SOLVERS, ORACLE_GREEDY, random_legal
 from allocenv.planner import as_solver
-from allocenv.problems.registry import built_in, scale_methods, solvers_of, spec_of
+from allocenv.problems.registry import built_in, is_user_defined, scale_methods, solvers_of, spec_of
 from allocenv.utils.code.imports import is_import_path
 from allocenv.utils.display.spelling import parse_names
 from allocenv.utils.errors import ArgumentError, UserError
@@ -38,9 +40,7 @@ def available_baselines(problem: Problem, instances: Sequence[Instance]) -> dict
     solvers = solvers_of(problem)
     baselines = {RANDOM: SolverSpec(PolicySolver(lambda problem, rng: random_legal(rng)), "none"), **solvers}
 
-    if any(spec.role != "none" for spec in solvers.values()):
-        # On a partially observable problem, picking the best of several plans amounts to hindsight.
-        planner_name = "planner" if problem.fully_observable else f"{ORACLE}planner"
+    if planner_name := _planner_name(problem):
         baselines[planner_name] = SolverSpec(as_solver(default_portfolio(problem)), "none")
     return baselines | pretrained_solvers(problem) | _published_results(problem, instances)
 
@@ -81,8 +81,8 @@ def choose_baselines(
         else:
             names.append(name)
 
-        if name not in available:
-            _validate_parameters_suit(problem, name)
+        if name not in available and (refusal := why_left_out(problem, name)):
+            raise ArgumentError(f"`against`: {refusal}")
 
     if not names:
         raise ArgumentError(f"`against`: with these parameters, the problem has no method of the kind {against}.")
@@ -90,13 +90,34 @@ def choose_baselines(
     try:
         chosen = parse_names(",".join(names), available, "`against`")
     except UserError as error:
-        message = f"{error} The words {', '.join(ROLES)} suit every problem."
-        if unusable := pretrained_with_other_features(problem):
-            message += f" Not available, because they were trained with other features: {', '.join(unusable)}."
-        raise ArgumentError(message) from None
+        raise ArgumentError(f"{error} The words {', '.join(ROLES)} suit every problem.") from None
 
     renamed = set(pretrained) - set(words) if kinds.PRETRAINED in words else set()
     return {kinds.PRETRAINED if name in renamed else name: name for name in chosen}
+
+
+def is_baseline_name(problem_class: type[Problem], name: str) -> bool:
+    """Return whether this names one of a problem's baselines, whichever of its parameters that suits."""
+    names = {RANDOM, "planner", *_listed_solvers(problem_class), *pretrained_rows(problem_class)}
+    return kinds.agent_of(name) in names
+
+
+def why_left_out(problem: Problem, name: str) -> str:
+    """Return the sentences that refuse a method which is not among the `available_baselines`; empty if it is unknown.
+
+    They suggest only parameters that leave the user's instances and objective as they are.
+    """
+    if obstacle := pretrained_obstacle(kinds.agent_of(name), problem):
+        return f"{name} {obstacle}. Leave it out, or train an agent on this problem."
+    if name == "greedy" and ORACLE_GREEDY in solvers_of(problem):
+        reason = "greedy tries each decision, and so sees its outcome, unless the problem is `fully_observable`"
+        return f"{reason}. Ask for {ORACLE_GREEDY}."
+    if name == "planner" and _planner_name(problem) == f"{ORACLE}planner":
+        reason = "planner keeps the best of several plans, which is hindsight unless the problem is `fully_observable`"
+        return f"{reason}. Ask for {ORACLE}planner."
+    if name in _listed_solvers(type(problem)):
+        return _unmet_requirements(problem, name)
+    return ""
 
 
 def pretrained_starts(agent_groups: Mapping[str, Sequence[Agent]]) -> list[str]:
@@ -153,14 +174,43 @@ def _main_baselines(problem: Problem, available: Mapping[str, SolverSpec], rules
     return [name for name in dict.fromkeys(names) if name is not None and name in available]
 
 
-def _validate_parameters_suit(problem: Problem, name: str) -> None:
-    """Raise UserError if this is the name of a method that needs other problem parameters."""
-    if name == "greedy" and ORACLE_GREEDY in solvers_of(problem):
-        reason = "greedy tries each decision, and so sees its outcome, unless the problem is `fully_observable`"
-        raise ArgumentError(f"`against`: {reason}. Ask for {ORACLE_GREEDY}.")
-    if params := spec_of(problem).solver_requirements.get(name) or needed_params(name, problem):
-        settings = ", ".join(format_assignments(params))
-        raise ArgumentError(f"`against`: {name} works only if you set the problem's {settings}.")
+def _listed_solvers(problem_class: type[Problem]) -> set[str]:
+    """Return the solvers that `allocenv list` shows. A user's need no description, if they suit the defaults."""
+    spec = spec_of(problem_class)
+    names = {*spec.solver_descriptions, *spec.solver_requirements, *spec.rules}
+    if is_user_defined(spec.problem):
+        with suppress(TypeError):  # a parameter has no default
+            names.update(solvers_of(problem_class()))
+    return names
+
+
+def _planner_name(problem: Problem) -> str:
+    """Return the name of the planner's row; empty if it has no solver to combine."""
+    if all(spec.role == "none" for spec in solvers_of(problem).values()):
+        return ""
+
+    # On a partially observable problem, picking the best of several plans amounts to hindsight.
+    return "planner" if problem.fully_observable else f"{ORACLE}planner"
+
+
+def _unmet_requirements(problem: Problem, name: str) -> str:
+    """Return the sentences that say which of the problem's parameters keep one of its solvers out."""
+    requirements = spec_of(problem).solver_requirements.get(name, {})
+    unmet = {param: value for param, value in requirements.items() if problem.value_in_effect(param) != value}
+    interface = {param: value for param, value in unmet.items() if param in problem.interface_params}
+    rules = {param: value for param, value in unmet.items() if param not in interface}
+
+    with suppress(UserError):  # the rules may not allow that interface
+        if interface and (not rules or name in solvers_of(with_interface(problem, interface))):
+            return f"{name} works only if you set the problem's {', '.join(format_assignments(interface))}."
+    if not rules:
+        return f"{name} does not suit this problem's parameters. Leave it out."
+
+    def describe(values: Mapping[str, object]) -> str:
+        return " and ".join(f"{param} is {'not set' if value is None else value}" for param, value in values.items())
+
+    found = describe({param: problem.value_in_effect(param) for param in rules})
+    return f"{name} cannot play where {found}, but it can where {describe(rules)}. Leave it out."
 
 
 def _published_results(problem: Problem, instances: Sequence[Instance]) -> dict[str, SolverSpec]:

@@ -35,6 +35,11 @@ class Subject:
         return form_name(self.problem, self.params) if isinstance(self.problem, str) else type(self.problem).__name__
 
     @property
+    def problem_class(self) -> type[Problem]:
+        """The problem's class."""
+        return PROBLEMS.find(self.problem) if isinstance(self.problem, str) else type(self.problem)
+
+    @property
     def evaluations_folder(self) -> Path | None:
         """The folder for evaluations of the runs: in their problem's folder, or else beside them. None without runs."""
         for source, agent in self.runs.items():

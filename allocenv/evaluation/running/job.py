@@ -178,6 +178,34 @@ class EvaluationJob:
             for difference, names in names_by_difference.items()
         ]
 
+    def unequal_terms_notes(self) -> list[Note]:
+        """Return a note on the methods that lack a power which others have. For heuristics alone, it is no caution."""
+        problem = self.setting.problem
+        names_by_power: dict[str, list[str]] = {}
+        for name, method in self.methods.items():
+            if method.kind != kinds.NAIVE:
+                power = spec_of(problem).report.missing_power(method.problem or problem, self._own_name(name))
+                names_by_power.setdefault(power, []).append(name)
+
+        others = names_by_power.pop("", None)
+        if others is None:
+            return []
+
+        notes = []
+        for power, names in names_by_power.items():
+            text = f"{_enumeration(names)} cannot {power}, unlike {_enumeration(others)}, so the terms differ."
+            are_heuristics = all(self.methods[name].kind == kinds.HEURISTIC for name in names)
+            notes.append(Note(text, Weight.SETTING if are_heuristics else Weight.CAUTION))
+        return notes
+
+    def _own_name(self, row: str) -> str:
+        """Return the name of a row's baseline, or the `agent` of its run. A user's object has neither."""
+        if self.methods[row].is_baseline:
+            return row.removeprefix(BUILT_IN_PREFIX)
+
+        record = self.agents[row][0].training_record if row in self.agents else None
+        return record.config.agent if record else ""
+
     def warm_up(self, method: Method) -> None:
         """Run a method briefly, so that no measured time includes loading or compiling."""
         _, first_instance = self.setting.instances[0]
@@ -321,4 +349,8 @@ def _with_limit(methods: Mapping[str, Method], seconds: float) -> dict[str, Meth
 
 
 def _were_trained(names: Sequence[str]) -> str:
-    return f"{' and '.join(names)} {'was' if len(names) == 1 else 'were'} trained"
+    return f"{_enumeration(names)} {'was' if len(names) == 1 else 'were'} trained"
+
+
+def _enumeration(names: Sequence[str]) -> str:
+    return names[0] if len(names) == 1 else f"{', '.join(names[:-1])} and {names[-1]}"

@@ -19,7 +19,13 @@ from allocenv.problems.storage.simulator.devices import DEVICES
 from allocenv.problems.storage.simulator.metrics import LATENCY_CURVE, latency_curve, objective_so_far
 from allocenv.problems.storage.simulator.simulation import MIN_RELIABLE_REQUESTS
 from allocenv.problems.storage.solvers.online import ONLINE_LEARNERS
-from allocenv.problems.storage.solvers.registry import TUNED_HEAT, linear_weights_for, solvers_for
+from allocenv.problems.storage.solvers.registry import (
+    POLICIES,
+    PREFETCHING_POLICIES,
+    TUNED_HEAT,
+    linear_weights_for,
+    solvers_for,
+)
 from allocenv.utils.notes import Note, Weight
 
 MAX_LOAD = 1.05  # slightly above 1, to allow for work that is still queued at the end
@@ -43,7 +49,7 @@ def baselines(problem: Storage) -> Baselines:
 
 
 def _usual_baselines(problem: Storage) -> Baselines:
-    """Return the main baselines of the problem's mode. Its oracle has the agent's own actions."""
+    """Return the main baselines of the problem's mode. Its oracle prefetches wherever `heat` does."""
     if problem.mode == "migration":
         rule = "linear" if linear_weights_for(problem) else "heat"
         return Baselines(
@@ -57,7 +63,7 @@ def _usual_baselines(problem: Storage) -> Baselines:
     return Baselines(
         naive="slow_only",
         rule="heat",
-        search="oracle_placement",
+        search="oracle_prefetch" if problem.loop == "open" else "oracle_placement",
         pretrained="two_stage",
         rivals=("frequency",),
     )
@@ -74,6 +80,12 @@ def outside_training(problem: Storage, training_params: Mapping[str, Any]) -> st
     had_only_ssds = all(name in DEVICES and DEVICES[name].seek_us == 0 for name in map(str.strip, all_names))
     has_disk = any(device.seek_us > 0 for device in problem.system.devices)
     return "with SSDs only, not with a hard disk" if has_disk and had_only_ssds else ""
+
+
+def missing_power(problem: Storage, method: str) -> str:
+    """Return that a method cannot prefetch, if that is so. Agents can if they act in mode `migration`."""
+    prefetches = method in PREFETCHING_POLICIES if method in POLICIES else problem.mode == "migration"
+    return "" if prefetches or problem.loop == "closed" else "prefetch in idle time"
 
 
 def notes(problem: Storage, windows: Sequence[Window]) -> list[Note]:
@@ -269,6 +281,7 @@ METRIC_LABELS = {
 REPORT = Report(
     metric_labels=METRIC_LABELS,
     outside_training=outside_training,
+    missing_power=missing_power,
     baselines=baselines,
     notes=notes,
     excerpt=excerpt_of,

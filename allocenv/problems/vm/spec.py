@@ -16,7 +16,7 @@ from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.large.divide_and_conquer import divide_if_large, is_large
 from allocenv.problems.vm.solvers.linear import is_tuned_for
 from allocenv.problems.vm.solvers.look_ahead import LookAhead
-from allocenv.problems.vm.solvers.registry import DESCRIPTIONS, solvers_for
+from allocenv.problems.vm.solvers.registry import DESCRIPTIONS, SINGLE_NODE_SOLVERS, solvers_for
 from allocenv.utils.notes import Note, Weight, merge_notes
 
 METRIC_LABELS = {"gain": "improvement of the objective", "moves": "migrations", "emptied": "machines emptied"}
@@ -72,9 +72,11 @@ SPEC = ProblemSpec(
     solvers=solvers_for,
     solver_descriptions=DESCRIPTIONS,
     solver_requirements={
-        **{name: {"objective": "cpu:16"} for name in ("best_fit", "look_ahead", "annealing")},
+        **{name: {"objective": "cpu:16"} for name in SINGLE_NODE_SOLVERS},
         "linear": {"observation": "full", "objective": "cpu:16"},
         "fewest_first": {"objective": "empty"},
+        "emptying": {"objective": "empty", "goal": None},
+        **{name: {"objective": "pending"} for name in ("ejection", "room")},
     },
     adapt_portfolio=adapt_portfolio,
     instance_sets=SAMPLED_SETS | {name: instances.description for name, instances in INSTANCE_SETS.items()},

@@ -72,7 +72,7 @@ def test_a_misspelt_baseline_gets_a_suggestion():
 
 
 def test_a_baseline_that_needs_other_problem_parameters_names_them():
-    with pytest.raises(ValueError, match=r'no_prefetch works only if you set .*loop="open"'):
+    with pytest.raises(ValueError, match="no_prefetch cannot play where loop is closed, but it can where loop is open"):
         evaluate("storage", against="no_prefetch", max_requests=400)
     with pytest.raises(ValueError, match=r'linear works only if you set .*observation="full"'):
         evaluate("vm", against="linear", observation="plain", n_pms=4)

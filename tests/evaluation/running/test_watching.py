@@ -19,6 +19,8 @@ from allocenv.evaluation.running.drawing import typical_rows
 from allocenv.evaluation.running.objective_chart import INCHES, Line, ObjectiveChart
 from allocenv.problems.registry import built_in_names
 from allocenv.utils.display.plotting import DPI, name_figure
+from allocenv.utils.notes import Note, Weight
+from tests.support.notes import words
 from tests.support.own_files import copy_own_files
 from tests.support.training import SHORT_TRAINING, SMALL_PARAMS
 
@@ -183,6 +185,38 @@ def test_a_heuristic_is_shown_even_if_the_naive_baseline_is_as_good():
     assert "greedy (naive)" in caption
 
 
+@pytest.mark.slow
+def test_the_command_says_that_the_weights_are_untrained(succeeds):
+    run = allocenv.train("budget/maskable_ppo", overrides=SHORT_TRAINING | SMALL_PARAMS["budget"], progress=False)
+    first_checkpoint = min((run / "checkpoints").glob("step*"))
+
+    assert "weights of step 0" in succeeds("watch", first_checkpoint)
+    assert "Caution" not in succeeds("watch", run / "checkpoints" / "last")
+
+
+@pytest.mark.slow
+def test_only_the_cautions_about_the_agent_that_is_shown_are_given():
+    """The pretrained agent was trained for the fragment rate."""
+    agents = {"first": "vm_vmr2l", "second": "vm_vmr2l"}
+
+    animation = allocenv.watch("vm", agents, progress=False, objective="cpu:32x2", n_pms=6, max_moves=2)
+
+    (shown,) = (name for name in agents if f"{name} (your agent)" in animation.caption)
+    assert [name for name in agents if name in words(animation.notes)] == [shown]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("method", ["page_value", "heat", "slow_only"])
+def test_a_baseline_is_shown_by_its_name(method, titles):
+    allocenv.watch("storage", method, progress=False, **SMALL_PARAMS["storage"])
+
+    assert titles[0].startswith(f"{method} (")
+
+
+def test_a_baseline_that_cannot_play_is_refused_with_the_reason(fails):
+    assert "--agent: readahead cannot play where loop is closed" in fails("watch", "storage", "--agent", "readahead")
+
+
 def test_an_agent_that_fails_gets_one_line():
     def agent(obs):
         if obs["context"].any():
@@ -203,10 +237,10 @@ def test_the_command_writes_only_a_gif(fails):
 
 
 def test_a_notebook_shows_the_animation_with_its_caption():
-    animation = allocenv.Animation("vm", "<mine> wins", b"GIF89a")
+    animation = allocenv.Animation("vm", "<mine> wins", b"GIF89a", (Note("it is untrained.", Weight.CAUTION),))
 
     assert 'src="data:image/gif;base64,R0lGODlh"' in animation._repr_html_()
-    assert "&lt;mine&gt; wins" in animation._repr_html_()
+    assert "&lt;mine&gt; wins<br>Caution: it is untrained." in animation._repr_html_()
 
 
 @pytest.mark.slow

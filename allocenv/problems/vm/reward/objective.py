@@ -123,7 +123,7 @@ class Objective:
     def description(self) -> str:
         """The kind of objective in words, without sizes and weights. Agents carry over between those of one kind."""
         if self.pending:
-            return "pending VMs, weighted by priority"
+            return "weight of the pending VMs"
         if len(self.terms) + bool(self.empty) + bool(self.balance) + bool(self.fill) != 1:
             return "weighted sum of objectives"
         if self.empty:
