@@ -75,7 +75,14 @@ def free_resources(cluster: Cluster, places: Places, pm: int, without_vm: int = 
 
 
 def objective(cluster: Cluster, compiled_objective: CompiledObjective, places: Places) -> float:
-    """Return the weighted fragment rates, stranded share and imbalance, minus the share of empty machines."""
+    """Return the weighted fragment rates, stranded share and imbalance, minus the share of empty machines.
+
+    For `pending`, return the weight of the VMs that are still on their placeholders.
+    """
+    if compiled_objective.is_pending:
+        waiting = [vm for vm, (host, _) in enumerate(places) if cluster.pm_ids[host].startswith("(waiting) ")]
+        return float(sum(_priority_weight(cluster, vm) for vm in waiting))
+
     free = _free_on_active_machines(cluster, places)
 
     total = 0.0
@@ -101,6 +108,9 @@ def value(cluster: Cluster, compiled_objective: CompiledObjective) -> float:
 
 def reward_unit(cluster: Cluster, compiled_objective: CompiledObjective) -> float:
     """Return by how much the most valuable chunk, emptied machine or balancing move lowers the objective."""
+    if compiled_objective.is_pending:
+        return float(max(level.weight for level in cluster.priority_levels))
+
     free = _free_on_active_machines(cluster, home(cluster))
     n_active = max(len(free), 1)
 
@@ -121,6 +131,11 @@ def price(cluster: Cluster, compiled_objective: CompiledObjective, places: Place
     start = home(cluster)
     cost = sum(float(cluster.cost[vm]) for vm, place in enumerate(places) if place != start[vm])
     return reward_unit(cluster, compiled_objective) * compiled_objective.move_price * cost
+
+
+def _priority_weight(cluster: Cluster, vm: int) -> int:
+    demand = cluster.variant_demands(vm)[0]
+    return next(level.weight for level in cluster.priority_levels if demand[cluster.row_of(level.resource)])
 
 
 def _terms(compiled_objective: CompiledObjective) -> Iterator[Term]:

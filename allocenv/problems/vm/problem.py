@@ -377,7 +377,8 @@ class VMRescheduling(Problem[BatchState, Cluster]):
     def _placeholders(self, state: BatchState, row: int) -> BoolArray:
         """Return which of a row's machines only stand for waiting VMs, [N], without padding."""
         alloc = state.model.alloc
-        return placeholders_of(self.compiled_objective, alloc.capacity[row, :, : alloc.n_bins[row]]).any(axis=0)
+        by_priority = placeholders_of(self.compiled_objective, alloc.capacity[row, :, : alloc.n_bins[row]])
+        return cast(BoolArray, by_priority.any(axis=0))
 
 
 def planning_problem(cluster: Cluster, objective: str, max_moves: int, goal: float | None = None) -> VMRescheduling:
