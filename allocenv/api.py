@@ -86,8 +86,8 @@ def train(
             includes the values in `overrides`.
         out: the parent folder for runs. View their curves with `tensorboard --logdir OUT`.
         resume: whether to continue an existing run with the same name. If False, that run is deleted, provided that
-            it was trained on the same data. Unless you set a `name`, a run with other settings is left alone, and the
-            new one is named after the setting that differs.
+            it was trained on the same data. Unless you set a `name`, a run is named after the arguments of its call, so
+            one with other settings is left alone.
         progress: whether to show a progress bar, the validation results and any verdict.
         callback: a Stable-Baselines3 callback or a list of them, as for `learn`. If one returns False, the run is saved
             and returned unfinished. Only `two_stage` and SB3's algorithms take callbacks, and not with shards.

@@ -104,7 +104,7 @@ def with_full_keys(entries: Mapping[str, Any], tables: Mapping[str, Any], source
         ConfigError: a key without a dot is neither a top-level key nor a parameter.
     """
     bare_keys = [key for key in entries if "." not in key and key not in TOP_LEVEL_KEYS]
-    known_keys = _dotted_keys({**tables, **entries}) if bare_keys else {}
+    known_keys = dotted_keys({**tables, **entries}) if bare_keys else {}
     if not known_keys:
         return dict(entries)
 
@@ -120,7 +120,7 @@ def with_full_keys(entries: Mapping[str, Any], tables: Mapping[str, Any], source
     return {known_keys[key] if key in bare_keys else key: value for key, value in entries.items()}
 
 
-def _dotted_keys(tables: Mapping[str, Any]) -> dict[str, str]:
+def dotted_keys(tables: Mapping[str, Any]) -> dict[str, str]:
     """Return the dotted key of each entry of a config's tables by its bare name. The problem's parameters prevail."""
     try:
         table_classes: dict[str, Any] = {

@@ -1,5 +1,6 @@
 """The command `allocenv tune`."""
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -32,12 +33,16 @@ def tune_command(
 
     # Deferred, so that `--help` stays fast.
     from allocenv.agents.config import RunConfig
+    from allocenv.agents.config.layers import ConfigLayers
     from allocenv.agents.config.stored_code import validate_init
     from allocenv.agents.engines.options import EngineOptions
+    from allocenv.agents.engines.run_names import name_after_command
     from allocenv.agents.tuning.run import run_tuning
 
     settings = parse_settings(overrides)
-    run_config = RunConfig.load(config, settings)
+    layers = ConfigLayers.read(config, settings)
+    run_config = RunConfig.from_layers(layers)
+    run_config = replace(run_config, name=name_after_command(run_config, config, layers))
     validate_init(run_config.init, str(config), settings)
     engine_options = EngineOptions(engine, address)
     folder = run_config.folder(out).with_name(f"{run_config.name}-tune")

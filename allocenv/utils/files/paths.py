@@ -1,11 +1,14 @@
-"""The location of downloaded datasets."""
+"""The location of downloaded datasets, and the spelling of a user's paths."""
 
 import os
+from contextlib import suppress
 from pathlib import Path
 
 from platformdirs import user_data_path
 
 APP_NAME = "allocenv"
+
+_requested_data: set[str] = set()
 
 
 class MissingData(FileNotFoundError):
@@ -15,8 +18,8 @@ class MissingData(FileNotFoundError):
         super().__init__(f"{path}: not in {data_folder()}. Run `allocenv data get {path}`, or set ALLOCENV_DATA.")
         self._path = path
 
-    def __reduce__(self) -> tuple[type, tuple[str]]:
-        return type(self), (self._path,)  # pickling lets a worker raise this error
+    def __reduce__(self) -> tuple[type, tuple[str], dict[str, object]]:
+        return type(self), (self._path,), {"args": self.args}  # pickling lets a worker raise this error
 
 
 def data_folder() -> Path:
@@ -38,4 +41,20 @@ def data_file(path: str) -> Path:
     """
     if not has_data(path):
         raise MissingData(path)
+
+    _requested_data.add(path)
     return data_folder() / path
+
+
+def requested_data() -> list[str]:
+    """Return the paths within the data folder that this process has got from `data_file`."""
+    return sorted(_requested_data)
+
+
+def shortest_spelling(path: str) -> str:
+    """Return an existing path from the working folder if it lies in there, and otherwise as it is."""
+    with suppress(ValueError, OSError):  # it is on another drive, or leads through a link
+        relative = Path(os.path.relpath(path))
+        if os.pardir not in relative.parts and relative.samefile(path):
+            return relative.as_posix()
+    return Path(path).as_posix()
