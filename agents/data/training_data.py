@@ -25,6 +25,7 @@ from allocenv.core.instances.supply import (
 )
 from allocenv.problems.origins import is_public_recording
 from allocenv.problems.registry import built_in, spec_of
+from allocenv.utils.files.folders import holds_data
 from allocenv.utils.files.io import visible_entries
 from allocenv.utils.hashing import checksum, fingerprint, has_only_grown
 
@@ -202,7 +203,21 @@ def file_checksums(problem_class: type[Problem], names: Iterable[str]) -> dict[s
     """Return the checksum of each of the user's files in these entries of a source, by its path."""
     paths = [Path(name) for name in names if is_users_path(name, problem_class.built_in_sources)]
     is_flat = problem_class.instances_share_data  # a folder of logs or traces is read without its subfolders
-    return {file.as_posix(): checksum(file) for path in paths for file in _files_in(path, is_flat)}
+    return {file.as_posix(): checksum(file) for path in paths for file in files_in(path, is_flat)}
+
+
+def files_in(path: Path, is_flat: bool) -> Iterator[Path]:
+    """Yield a file, or the files of a folder. Subfolders count too, unless it `is_flat` or they hold our own output."""
+    for entry in visible_entries(path) if path.is_dir() else [path]:
+        if entry.is_file():
+            yield entry
+        elif entry.is_dir() and not is_flat and not find_runs(entry) and holds_data(entry, ["*"]):
+            yield from files_in(entry, is_flat)
+
+
+def checksums_as_read(problem: Problem) -> str:
+    """Return a hash of the recorded data that a problem trains on, as its reader has made it of the files."""
+    return checksum(_checksums(problem, _data_in(problem) if _recorded_sources(problem) else []))
 
 
 def are_shared(problem: Problem, instances: Iterable[Instance], others: Sequence[Instance]) -> list[bool]:
@@ -267,12 +282,3 @@ def _checksums(problem: Problem, all_data: Iterable[object]) -> str:
 
 def _joined(checksums: Iterable[str]) -> str:
     return " ".join(sorted(set(checksums)))
-
-
-def _files_in(path: Path, is_flat: bool) -> Iterator[Path]:
-    """Yield a file, or the files of a folder. Subfolders count too, unless it `is_flat` or they hold our own runs."""
-    for entry in visible_entries(path) if path.is_dir() else [path]:
-        if entry.is_file():
-            yield entry
-        elif entry.is_dir() and not is_flat and not find_runs(entry):
-            yield from _files_in(entry, is_flat)

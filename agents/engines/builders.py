@@ -30,5 +30,5 @@ def agent_builder(config: RunConfig, engine: EngineOptions) -> Iterator[AgentBui
 
 def _build_with_pool(engine: EngineOptions, config: RunConfig, problem: Problem, logger: Logger) -> Trainable:
     agent = build_agent(config, problem, logger)
-    agent.open_pool = lambda job, n_tasks: engine.pool(job, n_tasks=n_tasks)
+    agent.open_pool = lambda job, n_tasks: engine.pool(job, n_tasks=n_tasks, inputs=[config])
     return agent

@@ -15,10 +15,10 @@ from hashlib import blake2b
 from types import ModuleType
 from typing import TYPE_CHECKING, NamedTuple
 
-from allocenv.agents.engines.nodes import CodeCheck, reserve_cpus
+from allocenv.agents.engines.nodes import NodeCheck, errors_of_this_node, reserve_cpus
 from allocenv.utils.errors import ArgumentError, one_line
 from allocenv.utils.processes.cores import usable_cores
-from allocenv.utils.processes.pickling import Parcel, sendable_errors
+from allocenv.utils.processes.pickling import Parcel
 from allocenv.utils.processes.pool import ChunkResult, Job, Task, Work, WorkerPool, run_chunk
 
 if TYPE_CHECKING:
@@ -82,16 +82,18 @@ def _connect(ray: ModuleType, address: str | None, cpus: int | None) -> None:
 
 
 @contextmanager
-def ray_pool(job: Job, address: str | None = None, cpus: int | None = None) -> Iterator[WorkerPool]:
+def ray_pool(
+    job: Job, node_check: NodeCheck, address: str | None = None, cpus: int | None = None
+) -> Iterator[WorkerPool]:
     """Open a pool with one worker per CPU of a cluster. `ray_connection` describes `address` and `cpus`.
 
     Raises:
-        UserError: the cluster is unavailable, a node has other code, or a chunk exceeded `MAX_RETRIES`.
+        UserError: the cluster is unavailable, a node has other code or data, or a chunk exceeded `MAX_RETRIES`.
             Exceptions raised by the tasks are propagated.
     """
     with ray_connection(address, cpus) as ray:
         ray.util.remove_placement_group(reserve_cpus(1, "a worker"))  # return once a CPU is free
-        yield _RayPool(ray, job)
+        yield _RayPool(ray, job, node_check)
 
 
 def _validate_reachable(address: str) -> None:
@@ -114,19 +116,19 @@ class _JobHandle(NamedTuple):
 
     pickled_job: "ObjectRef[bytes]"
     key: str  # a hash of the pickle
-    code_check: CodeCheck
+    node_check: NodeCheck
 
 
 class _RayPool:
     """A pool of the workers of a Ray cluster."""
 
-    def __init__(self, ray: ModuleType, job: Job) -> None:
+    def __init__(self, ray: ModuleType, job: Job, node_check: NodeCheck) -> None:
         self.ray = ray
         self.run_remotely = ray.remote(num_cpus=1, max_retries=MAX_RETRIES)(_run_in_worker)
 
         pickled_job = pickle.dumps(Parcel(job))
         key = blake2b(pickled_job, digest_size=16).hexdigest()
-        self.handle = _JobHandle(ray.put(pickled_job), key, CodeCheck())
+        self.handle = _JobHandle(ray.put(pickled_job), key, node_check)
 
         # Empty chunks make the workers prepare the job while the caller does the same.
         for _ in range(self.n_workers):
@@ -148,9 +150,9 @@ def _run_in_worker(handle: _JobHandle, tasks: Sequence[Task]) -> ChunkResult:
     """Run tasks in a worker process. Prepare their job first, if it is new to this process."""
     import ray
 
-    with sendable_errors():
+    with errors_of_this_node():
         if handle.key not in _prepared_work:
-            handle.code_check.validate_this_node()
+            handle.node_check.admit_this_worker()
             _prepared_work.clear()  # frees the memory of the previous job
             job: Job = pickle.loads(ray.get(handle.pickled_job)).open()
             _prepared_work[handle.key] = job.prepare()

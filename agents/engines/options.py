@@ -1,14 +1,19 @@
 """Engine selection: the `engine`, `address` and `processes` options."""
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
 
 from allocenv.utils.code.imports import require
 from allocenv.utils.errors import ArgumentError
 from allocenv.utils.processes.pool import Job, PreparedJob, Work, WorkerPool, local_pool
 from allocenv.utils.processes.workers import default_processes
+
+if TYPE_CHECKING:
+    from allocenv.agents.engines.node_data import WorkerInput
 
 ENGINES = ("local", "ray")
 
@@ -43,7 +48,14 @@ class EngineOptions:
 
     @contextmanager
     def pool(
-        self, job: Job, work: Work | None = None, n_tasks: int = sys.maxsize, is_lazy: bool = False
+        self,
+        job: Job,
+        work: Work | None = None,
+        n_tasks: int = sys.maxsize,
+        is_lazy: bool = False,
+        *,
+        inputs: Sequence["WorkerInput"] = (),
+        shared_entry: Path | None = None,
     ) -> Iterator[WorkerPool]:
         """Open a pool of workers for a job.
 
@@ -52,6 +64,8 @@ class EngineOptions:
             work: what runs the job's tasks in this process, if the caller has prepared that already.
             n_tasks: the number of tasks, if it is known. No more local workers than that are started.
             is_lazy: whether local workers that nobody has asked for start only once the work has proved long.
+            inputs: what the workers read from their own disks. A node on which it differs is refused.
+            shared_entry: a new file or folder that the workers must see.
         """
         if self.engine == "local":
             processes = max(min(self.processes or default_processes(), n_tasks), 1)
@@ -59,6 +73,7 @@ class EngineOptions:
                 yield pool
         else:
             from allocenv.agents.engines.cluster import ray_pool  # Ray is optional
+            from allocenv.agents.engines.nodes import NodeCheck
 
-            with ray_pool(job, self.address, self.processes) as pool:
+            with ray_pool(job, NodeCheck(inputs, shared_entry), self.address, self.processes) as pool:
                 yield pool

@@ -1,18 +1,19 @@
 """The ranks of a training as actors of a Ray cluster."""
 
 import signal
+import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.engines.nodes import CodeCheck, reserve_cpus
+from allocenv.agents.engines.nodes import NodeCheck, errors_of_this_node, reserve_cpus
 from allocenv.agents.shards.rank import Rank, rank_count
 from allocenv.agents.shards.ranks import Ranks, RankWork, call_workers
 from allocenv.agents.training.signals import handle_stop_signals
 from allocenv.core import Problem
-from allocenv.utils.processes.pickling import Parcel, sendable_errors
+from allocenv.utils.processes.pickling import Parcel
 
 
 @contextmanager
@@ -28,31 +29,40 @@ def ray_ranks(config: RunConfig, problem: Problem) -> Iterator[Ranks]:
     try:
         in_group = ray.util.scheduling_strategies.PlacementGroupSchedulingStrategy(group)
         actor_class = ray.remote(num_cpus=n_cpus, scheduling_strategy=in_group)(RankActor)
-        code_check = CodeCheck(config)
+        node_check = NodeCheck([config])
         works = [RankWork(config, problem, index, group.bundle_count) for index in range(group.bundle_count)]
-        submit_fns = [partial(_submit, actor_class.remote(Parcel(work).sealed(), code_check)) for work in works]
+        submit_fns = [partial(_submit, actor_class.remote(Parcel(work).sealed(), node_check)) for work in works]
         ranks = partial(call_workers, submit_fns, config.train.shard_timeout, ray.exceptions.RayActorError)
 
         host = ray.util.get_node_ip_address()
-        store = TCPStore(host, port=0, is_master=True, wait_for_workers=False)
+        store = open_store(host)
         ranks(Rank.connect, partial(TCPStore, host, store.port), ray.util.get_node_ip_address)
         yield ranks
     finally:
         ray.util.remove_placement_group(group)  # removing the group kills the actors in it
 
 
-class RankActor:
-    """A worker that checks its node's code before it unpickles any of the user's."""
+def open_store(host: str) -> Any:
+    """Return a `TCPStore` for the ranks to meet at. It asks for no token, so it listens at this IP address only."""
+    from torch.distributed import TCPStore  # type: ignore[attr-defined]
 
-    def __init__(self, work: Parcel[RankWork], code_check: CodeCheck) -> None:
+    listener = socket.create_server((host, 0), family=socket.AF_INET6 if ":" in host else socket.AF_INET)
+    port = listener.getsockname()[1]
+    return TCPStore(host, port, is_master=True, wait_for_workers=False, master_listen_fd=listener.detach())
+
+
+class RankActor:
+    """A worker that checks its node before it unpickles any of the user's code."""
+
+    def __init__(self, work: Parcel[RankWork], node_check: NodeCheck) -> None:
         self.work = work
-        self.pending_check: CodeCheck | None = code_check
+        self.pending_check: NodeCheck | None = node_check
 
     def run(self, call: Parcel[tuple[Any, ...]]) -> Any:
         """Pass a call to the `RankWork`. Outside a parcel, Ray would make its arrays read-only."""
-        with sendable_errors():
+        with errors_of_this_node():
             if self.pending_check is not None:
-                self.pending_check.validate_this_node()
+                self.pending_check.admit_this_worker()
                 self.pending_check = None
             return self.work.open()(*call.open())
 

@@ -11,10 +11,11 @@ from stable_baselines3.common.utils import get_device
 from allocenv.agents.config import TrainConfig
 from allocenv.agents.config.commands import resume_command
 from allocenv.agents.engines.cluster import ray_connection
+from allocenv.agents.engines.nodes import NodeCheck
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.engines.rivals import TrainedRun
 from allocenv.agents.engines.side_by_side import Ending, train_side_by_side
-from allocenv.agents.engines.trainings import Training
+from allocenv.agents.engines.trainings import Training, distinct_configs
 from allocenv.agents.files.runs import common_folder
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.shared_folder import claim_shared_folder
@@ -47,7 +48,7 @@ def run_trainings(
     Without `resume`, all their earlier runs are deleted before the first one starts.
 
     Raises:
-        UserError: the engine does not suit the trainings. Nothing has been written.
+        UserError: the engine does not suit the trainings, or a node has other code or data. Nothing has been written.
         KeyboardInterrupt: the call was interrupted. All that had started have saved a checkpoint.
     """
     division = divide(trainings, engine)
@@ -56,6 +57,8 @@ def run_trainings(
 
     connection = ray_connection(engine.address, engine.processes) if engine.engine == "ray" else nullcontext()
     with connection, catch_stop_signals() as stop_requested:
+        if engine.engine == "ray":
+            NodeCheck(distinct_configs(trainings)).validate_all_nodes()
         if not resume:
             _clear_folders(trainings)
         for training in trainings:

@@ -5,7 +5,6 @@ the request to stop are files in a temporary folder.
 """
 
 import os
-import socket
 import threading
 from collections import deque
 from collections.abc import Generator, Iterator, Sequence
@@ -17,17 +16,16 @@ from tempfile import TemporaryDirectory
 from typing import TypeAlias
 
 from allocenv.agents.base import Trainable
+from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.cluster import ray_connection
-from allocenv.agents.engines.nodes import CodeCheck
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.engines.relay import Relay, RunFiles
 from allocenv.agents.engines.rivals import TrainedRun
-from allocenv.agents.engines.trainings import Training
+from allocenv.agents.engines.trainings import Training, distinct_configs
 from allocenv.agents.files.runs import common_folder
 from allocenv.agents.training.signals import StopFile
 from allocenv.problems.registry import PROBLEMS, registrations
 from allocenv.utils.code.trust import is_code_trusted, trust_code
-from allocenv.utils.errors import ArgumentError
 from allocenv.utils.files.io import writing
 from allocenv.utils.processes.pickling import Parcel
 from allocenv.utils.processes.pool import ChunkResult, PreparedJob, WorkerPool, run_chunk
@@ -54,8 +52,8 @@ def train_side_by_side(
         temporary_folder = TemporaryDirectory(prefix=".runs-", dir=out, ignore_cleanup_errors=True)
 
     with temporary_folder, ExitStack() as resources:
-        job = RunsJob(trainings, shares, out / Path(temporary_folder.name).name, is_remote=engine.engine == "ray")
-        slots = _Slots(job, engine, resources)
+        job = RunsJob(trainings, shares, out / Path(temporary_folder.name).name)
+        slots = _Slots(job, distinct_configs(trainings), engine, resources)
         relay = resources.enter_context(Relay(trainings, job.message_folder))
 
         waiting = deque(range(len(trainings)))
@@ -77,18 +75,14 @@ def train_side_by_side(
 class RunsJob:
     """All that a worker needs to run any of the trainings. It is both the `Job` and the `Work` of a pool."""
 
-    def __init__(
-        self, trainings: Sequence[Training], shares: Sequence[EngineOptions], message_folder: Path, is_remote: bool
-    ) -> None:
+    def __init__(self, trainings: Sequence[Training], shares: Sequence[EngineOptions], message_folder: Path) -> None:
         self.trainings = Parcel(trainings)  # unpickling them needs the working folder and the registrations
         self.shares = shares
         self.message_folder = message_folder
-        self.working_folder = Path.cwd()
         self.is_trusted = is_code_trusted()
 
-        configs = {training.config.recipe: training.config for training in trainings}.values()
-        self.code_checks = [CodeCheck(config) for config in configs if is_remote]
-        self.registrations = Parcel([call for config in configs for call in registrations(PROBLEMS[config.problem])])
+        problems = dict.fromkeys(training.config.problem for training in trainings)
+        self.registrations = Parcel([call for problem in problems for call in registrations(PROBLEMS[problem])])
 
     @property
     def stop_file(self) -> StopFile:
@@ -100,16 +94,7 @@ class RunsJob:
         return RunFiles.of(self.message_folder, index)
 
     def prepare(self) -> "RunsJob":
-        """Enter the user's working folder, check this node, and load the user's classes, rules and solvers."""
-        with suppress(OSError):  # absolute paths work without it
-            os.chdir(self.working_folder)
-
-        for code_check in self.code_checks:
-            code_check.validate_this_node()
-        if not self.message_folder.is_dir():
-            out = self.working_folder / self.message_folder.parent
-            raise ArgumentError(f"`out`: expected a folder on all nodes; {socket.gethostname()} does not share {out}.")
-
+        """Load the user's classes, rules and solvers."""
         for register in self.registrations.open():
             register()
         self.trainings.open()
@@ -140,12 +125,13 @@ class RunsJob:
 class _Slots:
     """The places in which trainings run. Each local worker is a pool of its own, so that its death ends no other."""
 
-    def __init__(self, job: RunsJob, engine: EngineOptions, resources: ExitStack) -> None:
+    def __init__(self, job: RunsJob, configs: Sequence[RunConfig], engine: EngineOptions, resources: ExitStack) -> None:
         self.running: dict[int, tuple[WorkerPool, Future[ChunkResult], Future[ChunkResult]]] = {}
         self._free: list[WorkerPool]
 
         if engine.engine == "ray":  # Ray queues the tasks itself, and repeats those of a lost worker
-            self._free = len(job.shares) * [resources.enter_context(engine.pool(job))]
+            pool = engine.pool(job, inputs=configs, shared_entry=job.message_folder)
+            self._free = len(job.shares) * [resources.enter_context(pool)]
         else:
             work = partial(run_chunk, PreparedJob(job))
             self._free = [resources.enter_context(Workers(work, 1)) for _ in range(engine.processes or 1)]

@@ -8,7 +8,7 @@ from optuna.storages import JournalStorage
 from optuna.storages.journal import JournalFileBackend, JournalFileOpenLock
 from optuna.trial import FrozenTrial, TrialState
 
-from allocenv.agents.config import ConfigError, RunConfig
+from allocenv.agents.config import RunConfig
 from allocenv.agents.training.loop import Display, Hooks, Scoring, train
 from allocenv.agents.training.validation import PolicyEvaluator
 from allocenv.agents.tuning.trials import (
@@ -16,28 +16,29 @@ from allocenv.agents.tuning.trials import (
     FAILED,
     PRUNED,
     RUNNING,
+    STOPPED,
+    Search,
     Trial,
     as_objective,
     chosen_cost,
     grace_steps,
+    reason_of_failure,
     trial_config,
 )
 
 N_STARTUP_TRIALS = 3  # trials that must complete before pruning starts
+JOURNAL_LOCK = "journal.lock"
 
-_FINAL_STATES = {TrialState.COMPLETE: COMPLETE, TrialState.PRUNED: PRUNED, TrialState.FAIL: FAILED}
+_FINAL_STATES = {TrialState.COMPLETE: COMPLETE, TrialState.PRUNED: PRUNED}
 
 
 def tune_locally(
     config: RunConfig, folder: Path, n_trials: int, evaluate_fn: PolicyEvaluator, progress: bool
-) -> list[Trial]:
-    """Run trials until the folder holds `n_trials`, and return all of them.
+) -> Search:
+    """Run trials until the folder holds `n_trials` or a stop is requested, and return all of them.
 
     A trial that is worse than the median of the others at the same step is pruned. A trial whose process was killed
     resumes from its last checkpoint.
-
-    Raises:
-        KeyboardInterrupt: a stop was requested; the same call resumes the search.
     """
     optuna.logging.set_verbosity(optuna.logging.WARNING)
     journal = str(folder / "journal.log")
@@ -49,21 +50,25 @@ def tune_locally(
         load_if_exists=True,
     )
 
-    while (claim := _claim_trial(study, folder, n_trials, config.seed)) is not None:
+    was_interrupted = False
+    while not was_interrupted and (claim := _claim_trial(study, folder, n_trials, config.seed)) is not None:
         trial, lock = claim
         try:
             _run_trial(study, trial, config, folder, evaluate_fn, progress)
+        except KeyboardInterrupt:
+            was_interrupted = True
         finally:
             lock.release()
 
-    return [_summarize(trial) for trial in study.get_trials(deepcopy=False)]
+    with FileLock(folder / JOURNAL_LOCK):  # no other process claims a trial meanwhile
+        return Search([_summarize(trial, folder) for trial in study.get_trials(deepcopy=False)], was_interrupted)
 
 
 def _claim_trial(
     study: optuna.Study, folder: Path, n_trials: int, seed: int
 ) -> tuple[optuna.Trial, BaseFileLock] | None:
     """Return an abandoned trial, or else a new one, with its acquired lock. Return None if no trial is left."""
-    with FileLock(folder / "journal.lock"):
+    with FileLock(folder / JOURNAL_LOCK):
         # If a running trial's lock is free, its process has died.
         for running_trial in study.get_trials(deepcopy=False, states=(TrialState.RUNNING,)):
             lock = _trial_lock(folder, running_trial.number)
@@ -123,8 +128,10 @@ def _run_trial(
     except optuna.TrialPruned:
         study.tell(trial, state=TrialState.PRUNED)
         return
-    except ConfigError as error:  # the values are incompatible
-        trial.set_user_attr("error", str(error))
+    except Exception as error:
+        if not (reason := reason_of_failure(error)):
+            raise
+        trial.set_user_attr("reason", reason)
         study.tell(trial, state=TrialState.FAIL)
         return
 
@@ -134,16 +141,27 @@ def _run_trial(
         raise KeyboardInterrupt
 
 
-def _summarize(trial: FrozenTrial) -> Trial:
-    last_step = trial.last_step
+def _summarize(trial: FrozenTrial, folder: Path) -> Trial:
+    name = _trial_name(trial.number)
+    if trial.state == TrialState.FAIL:
+        return Trial(name, FAILED, None, None, trial.params, trial.user_attrs["reason"])
 
+    last_step = trial.last_step
     return Trial(
-        name=_trial_name(trial.number),
-        state=_FINAL_STATES.get(trial.state, RUNNING),
+        name=name,
+        state=_FINAL_STATES.get(trial.state) or (RUNNING if _is_running(folder, trial.number) else STOPPED),
         objective=trial.value if last_step is None else as_objective(trial.intermediate_values[last_step]),
         step=last_step,
         values=trial.params,
     )
+
+
+def _is_running(folder: Path, number: int) -> bool:
+    try:
+        with _trial_lock(folder, number).acquire(blocking=False):
+            return False
+    except Timeout:
+        return True
 
 
 def _trial_name(number: int) -> str:

@@ -13,7 +13,7 @@ from rich.table import Table
 from allocenv.agents.config import RunConfig
 from allocenv.agents.tuning.trials import COMPLETE, PRUNED, Trial, best_trial, rank_trials, trial_config
 from allocenv.core.reporting.score import ObjectiveLabel
-from allocenv.utils.display.console import report_console
+from allocenv.utils.display.console import print_lines, report_console
 from allocenv.utils.display.escaping import chart_text, spreadsheet_csv
 from allocenv.utils.display.plotting import to_png
 from allocenv.utils.files.io import read_text, write_atomically
@@ -62,14 +62,17 @@ def print_trials(config: RunConfig, trials: Sequence[Trial]) -> None:
             objective = f"{label.natural(trial.objective):.5g}"
         table.add_row(*_table_row(trial, objective, keys))
 
-    report_console().print(table)
+    console = report_console()
+    console.print(table)
+    print_lines(console, [f"{trial.name} has failed. {trial.reason}" for trial in trials if trial.reason])
 
 
 def _format_csv(trials: Sequence[Trial], keys: Sequence[str], label: ObjectiveLabel) -> str:
-    rows = [[*_FIRST_COLUMNS, *keys]]
+    has_reasons = any(trial.reason for trial in trials)
+    rows = [[*_FIRST_COLUMNS, *keys] + ["reason"] * has_reasons]
     for trial in trials:
         objective = None if trial.objective is None else label.natural(trial.objective)
-        rows.append(_table_row(trial, _format_cell(objective), keys))
+        rows.append(_table_row(trial, _format_cell(objective), keys) + [trial.reason] * has_reasons)
     return spreadsheet_csv(rows)
 
 

@@ -32,6 +32,7 @@ def run_tuning(
 
     Raises:
         ConfigError: there are no ranges, or the folder holds another search.
+        KeyboardInterrupt: a stop was requested. The results so far are saved, and the same call resumes the search.
     """
     config = replace(config, search=config.search or agent_class(config.agent).default_search())
     if not config.search:
@@ -39,17 +40,21 @@ def run_tuning(
     config = with_params_that_fit(config)
 
     folder.mkdir(parents=True, exist_ok=True)
-    validate_same_search(folder, config, engine.engine)
 
     if engine.engine == "ray":
-        from allocenv.agents.tuning.on_ray import tune_on_cluster  # imports Ray
+        from allocenv.agents.tuning.on_ray import checked_cluster, tune_on_cluster  # imports Ray
 
-        trials = tune_on_cluster(config, folder, n_trials, engine.address, progress)
+        with checked_cluster(config, folder, engine.address) as node_check:  # a refusal leaves the folder free
+            validate_same_search(folder, config, engine.engine)
+            trials, was_interrupted = tune_on_cluster(config, folder, n_trials, node_check, progress)
     else:
-        trials = tune_locally(config, folder, n_trials, Validation.of(config), progress)
+        validate_same_search(folder, config, engine.engine)
+        trials, was_interrupted = tune_locally(config, folder, n_trials, Validation.of(config), progress)
 
     write_trials(folder, config, trials)
     print_trials(config, trials)
+    if was_interrupted:
+        raise KeyboardInterrupt
 
     best = best_trial(trials)
     if best is None:

@@ -1,22 +1,27 @@
 """The trials of a hyperparameter search, on any engine."""
 
 import math
+import traceback
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
-from allocenv.agents.config import RunConfig
+import torch
+
+from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.overrides import apply_override
 from allocenv.agents.files.checkpoint import read_header
 from allocenv.agents.training.run_dir import find_checkpoint, read_evaluations
 from allocenv.agents.training.validation import ValidationRank
+from allocenv.utils.errors import one_line
 
 # The states of a trial
 COMPLETE = "complete"
 PRUNED = "pruned"
 FAILED = "failed"
-RUNNING = "running"
+RUNNING = "running"  # in another process
+STOPPED = "stopped"  # before or during its training; the same command resumes it
 
 
 @dataclass(frozen=True)
@@ -28,6 +33,14 @@ class Trial:
     objective: float | None  # the cost of its chosen checkpoint; infinite if all evaluations had invalid episodes
     step: int | None  # the step of the last evaluation
     values: Mapping[str, Any]  # hyperparameter values by dotted key
+    reason: str = ""  # why it has failed
+
+
+class Search(NamedTuple):
+    """All trials of a search so far."""
+
+    trials: list[Trial]
+    was_interrupted: bool
 
 
 def trial_config(config: RunConfig, name: str, values: Mapping[str, Any]) -> RunConfig:
@@ -40,6 +53,19 @@ def trial_config(config: RunConfig, name: str, values: Mapping[str, Any]) -> Run
         apply_override(tables, dotted_key, value)
 
     return RunConfig.from_dict(tables, source=name)
+
+
+def reason_of_failure(error: Exception) -> str:
+    """Return why a trial's values have ended its training; empty if the error is not theirs, and ends the search."""
+    if isinstance(error, ConfigError | FloatingPointError):
+        return one_line(str(error))
+
+    # Torch has no class of error for the probabilities that are no longer numbers.
+    *_, (frame, _) = traceback.walk_tb(error.__traceback__)
+    is_from_distribution = frame.f_globals.get("__name__", "").startswith("torch.distributions.")
+    if is_from_distribution or isinstance(error, torch.linalg.LinAlgError):
+        return one_line(f"Training has diverged: {str(error).splitlines()[0]}")
+    return ""
 
 
 def grace_steps(config: RunConfig) -> int:

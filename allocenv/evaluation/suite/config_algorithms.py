@@ -84,6 +84,10 @@ class ConfigAlgorithm(Algorithm):
 
         return TrainingOutcome(TrainedAgent.from_run(run.folder, "last"), round(result.step * decisions_per_step))
 
+    def inputs(self, task: Task, seed: int) -> list[str]:
+        names = (self.source, self.config(task, seed).init)
+        return [name for name in names if isinstance(name, str) and not is_agent(name)]
+
     def stored_agent(self, folder: Path) -> Agent | None:
         try:
             agent = TrainedAgent.from_run(folder, "last")

@@ -25,6 +25,7 @@ from allocenv.evaluation.suite.task import SYNTHETIC, Task
 from allocenv.evaluation.suite.training_task import TrainingRun
 from allocenv.problems.registry import PROBLEMS
 from allocenv.utils.errors import UserError, WriteError, is_bug, one_line
+from allocenv.utils.files.paths import MissingData
 
 
 class RunName(NamedTuple):
@@ -85,7 +86,7 @@ class SuiteJob:
                 folder = run_folder(self.out, *run)
                 curve = CurveRecorder(task, curve_exam, meter, folder)
                 return self._trained_and_tested(record, TrainingRun(task, run.seed, folder, meter, curve), exams)
-        except WriteError:
+        except (WriteError, MissingData):  # these are faults of the machine, and not of the algorithm
             raise
         except (Exception, SystemExit) as error:
             return _with_error(record, TRAINING, error)

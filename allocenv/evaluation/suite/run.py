@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -87,8 +86,9 @@ def run_suite(
         engine = EngineOptions(processes=1)
 
     n_runs = len(waiting)
+    inputs = [name for run in waiting for name in job.algorithms[run.algorithm].inputs(job.tasks[run.task], run.seed)]
     log(f"Starting {n_runs} {'run' if n_runs == 1 else 'runs'}. {FIRST_RUN_NOTE}")
-    with progress_bar(console) as show_progress, engine.pool(job, n_tasks=n_runs) as pool:
+    with progress_bar(console) as show_progress, engine.pool(job, n_tasks=n_runs, inputs=inputs) as pool:
         show_progress(_describe(waiting[0]), 0.0)
 
         for results in run_tasks(pool, [str(run) for run in waiting], max_chunk_size=1):
@@ -121,10 +121,10 @@ def _with_names(sources: object) -> list[tuple[str, object]]:
 
 
 def _validate_real_data(tasks: Mapping[str, Task]) -> None:
-    """Raise MissingData now, rather than after the training."""
+    """Raise MissingData now, rather than after the training. The files that this opens are compared between nodes."""
     for task in tasks.values():
         if REAL in task.test_sets:
-            replace(task.test_sets[REAL], size=1).load(task.problem)
+            task.test_sets[REAL].load(task.problem)
 
 
 def _finished_runs(job: SuiteJob, all_tasks: Sequence[Task], resume: bool, log: Callable[[str], None]) -> set[RunName]:

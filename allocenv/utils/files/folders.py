@@ -101,7 +101,7 @@ def _data_in(folder: Path, patterns: Sequence[str], is_instance: Callable[[Path]
                 yield entry
         elif is_instance and is_instance(entry):
             yield entry
-        elif _holds_data(entry, patterns):
+        elif holds_data(entry, patterns):
             fault = "is in no known format" if is_instance else "would not be read"
             statement = f"the subfolder {entry.name} {fault}. Move its data up into this folder, or move it elsewhere"
             raise InputError.saying(str(folder), statement)
@@ -119,7 +119,7 @@ def _is_data(file: Path, patterns: Sequence[str]) -> bool:
     return not COMPANION_NAME.fullmatch(file.name) and any(map(file.match, patterns))
 
 
-def _holds_data(subfolder: Path, patterns: Sequence[str]) -> bool:
+def holds_data(subfolder: Path, patterns: Sequence[str]) -> bool:
     """Return whether there is data anywhere in a subfolder. What allocenv has written is none."""
     files = [
         path

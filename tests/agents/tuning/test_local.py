@@ -17,7 +17,7 @@ from allocenv.agents.training.validation import MeanMetrics
 from allocenv.agents.tuning.local import _trial_lock, tune_locally
 from allocenv.agents.tuning.report import read_trials, write_trials
 from allocenv.agents.tuning.run import validate_same_search
-from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, best_trial
+from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, STOPPED, best_trial
 
 SEARCH = {"train.learning_rate": SearchRange(1e-4, 1e-2, log=True), "agent_params.n_epochs": SearchRange(1, 3)}
 SEARCH_TOML = """
@@ -58,7 +58,7 @@ def folder(tmp_path):
 def tune(config, folder, n_trials, objectives=(1.0,)):
     """Run a search whose evaluations return these objectives in turn, and then repeat the last one."""
     remaining = itertools.chain(objectives, itertools.repeat(objectives[-1]))
-    return tune_locally(config, folder, n_trials, lambda policy: {"objective": next(remaining)}, progress=False)
+    return tune_locally(config, folder, n_trials, lambda policy: {"objective": next(remaining)}, progress=False).trials
 
 
 def load_study(folder):
@@ -107,7 +107,7 @@ def test_a_lucky_validation_does_not_decide_the_search(config, folder):
         objectives = next(remaining)
         return MeanMetrics({"objective": np.mean(objectives)}, objectives)
 
-    trials = tune_locally(config, folder, n_trials=2, evaluate_fn=evaluate, progress=False)
+    trials, _ = tune_locally(config, folder, n_trials=2, evaluate_fn=evaluate, progress=False)
 
     # Each trial stands for its last checkpoint, which is the one that `load` returns.
     assert [trial.objective for trial in trials] == [5.125, 5.0]
@@ -162,6 +162,38 @@ def test_a_trial_with_an_invalid_config_fails_and_the_search_continues(tiny, fol
 
     assert states_of(trials) == [FAILED] * 2
     assert best_trial(trials) is None
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("agent", ["two_stage", "maskable_ppo"])
+def test_a_trial_that_diverges_is_listed_with_its_reason_and_the_search_goes_on(agent, tiny_file, succeeds):
+    file = tiny_file(agent, '[search]\n"train.learning_rate" = { choices = [1e30, 1e-3] }', total_steps=64)
+
+    out = succeeds("tune", file, "--trials", 4, "--no-progress")
+
+    _, rows = read_trials(Path(f"runs/vm/{agent}/default-tune"))
+    outcomes = {(rate, state, "diverged" in reason) for _, state, _, _, rate, reason in rows}
+    assert outcomes == {("1e+30", FAILED, True), ("0.001", COMPLETE, False)}
+    assert "diverged" in out
+
+
+def test_a_bug_ends_the_search_with_its_traceback(config, folder, monkeypatch):
+    monkeypatch.setattr("allocenv.agents.tuning.local.train", lambda *args, **kwargs: int("a bug"))
+
+    with pytest.raises(ValueError, match="a bug"):
+        tune(config, folder, n_trials=2)
+
+
+def test_an_interrupted_search_lists_its_trial_as_stopped(tiny_file, cli, monkeypatch):
+    monkeypatch.setattr(
+        "allocenv.agents.tuning.local.train", lambda *args, **kwargs: signal.raise_signal(signal.SIGINT)
+    )
+
+    status, out, _ = cli("tune", tiny_file("ppo", SEARCH_TOML), "--trials", 2)
+
+    assert status == 130
+    assert out.endswith("The same command resumes it.\n")
+    assert [row[:2] for row in read_trials(Path("runs/vm/ppo/default-tune"))[1]] == [["trial-0000", STOPPED]]
 
 
 @pytest.mark.parametrize(("changes", "engine"), [({"seed": 4}, "local"), ({"search": {}}, "local"), ({}, "ray")])
