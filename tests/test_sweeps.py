@@ -8,6 +8,7 @@ import pytest
 
 import allocenv
 from allocenv.agents.config import RunConfig
+from allocenv.agents.files.labels import family_of
 from allocenv.agents.training.loop import QUIET, Scoring, train
 from allocenv.evaluation.report.compare import read_curves
 from allocenv.evaluation.tables.latex import latex_table
@@ -74,19 +75,23 @@ def test_the_row_of_an_earlier_checkpoint_says_so():
 
 
 def test_a_loop_over_a_setting_gives_each_value_a_run_and_finds_it_again():
-    folders = [run_with(rate) for rate in (0.01, 0.02, 0.03)]
+    rates = [0.01, 0.02]
+    folders = [run_with(rate) for rate in rates]
 
-    names = ["maskable_ppo-seed0", "maskable_ppo-learning_rate=0.02-seed0", "maskable_ppo-learning_rate=0.03-seed0"]
-    assert [folder.name for folder in folders] == names
     assert run_with(0.02, {"train.total_steps": 64}) == run_with(0.02, resume=False) == folders[1]
-    assert run_with(0.02, seed=1).name == "maskable_ppo-learning_rate=0.02-seed1"
-    assert allocenv.load(folders[0]).config.train.learning_rate == 0.01
+    assert [allocenv.load(folder).config.train.learning_rate for folder in folders] == rates
+
+
+def test_a_name_does_not_depend_on_the_runs_that_are_there():
+    run_with(0.01)
+
+    assert run_with(0.02).name == run_with(0.02, out="empty").name
 
 
 def test_a_name_that_the_user_has_set_is_never_changed():
     run_with(0.01, {"name": "mine"})
 
-    with pytest.raises(allocenv.UserError, match=r"was trained with train\.learning_rate=0\.01"):
+    with pytest.raises(allocenv.UserError, match=r"was trained with train\.learning_rate=0\.01.*--init"):
         run_with(0.02, {"name": "mine"})
 
 
@@ -96,7 +101,7 @@ def test_a_data_folder_keeps_its_whole_name():
         for name, seeds in (("day-seed1", range(2)), ("day-seed2", range(2, 4)))
     ]
 
-    assert [folder.name for folder in folders] == ["two_stage-day-seed1-seed0", "two_stage-day-seed2-seed0"]
+    assert [family_of(folder.name) for folder in folders] == ["two_stage-day-seed1", "two_stage-day-seed2"]
 
 
 def test_tables_and_curves_show_the_setting_that_differs(succeeds):

@@ -29,7 +29,7 @@ def run(command: str, folder: Path) -> str:
 
 
 def train_and_evaluate(agent: str, folder: Path) -> None:
-    training = f'allocenv train vm/{agent} {SMALL} --out "{RUNS}"'
+    training = f'allocenv train vm/{agent} {SMALL} --set name={agent}-seed0 --out "{RUNS}"'
     run(f"{training} --steps {FIRST_STEPS}", folder)
     output = run(f"{training} --steps {TOTAL_STEPS}", folder)
     assert "resumed at step" in output
