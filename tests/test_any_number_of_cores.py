@@ -136,8 +136,8 @@ def test_seeds_have_the_same_weights_on_any_machine():
     assert n_workers == {1: 0, 4: 3, 32: 3}
     for n_cores in (4, 32):
         for seed in range(3):
-            run = f"voting/two_stage/two_stage-seed{seed}"
-            assert_same_weights(Path("1", run), Path(str(n_cores), run))
+            (run,) = Path("1").glob(f"voting/two_stage/*-seed{seed}")
+            assert_same_weights(run, str(n_cores) / run.relative_to("1"))
 
 
 def test_the_benchmark_has_a_worker_for_each_run_and_the_same_scores():

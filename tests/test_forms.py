@@ -114,5 +114,5 @@ def test_a_form_names_its_result_and_its_charts(tmp_path):
 
     assert name.startswith(f"{MIGRATION}-episode=60,")
     assert "mode" not in name
-    assert Path(result) == tmp_path / MIGRATION / "ppo" / "ppo-seed0"
+    assert Path(result).parent == tmp_path / MIGRATION / "ppo"
     assert read_scalars(Path(result), f"eval_objective/{name}/")

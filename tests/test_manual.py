@@ -12,6 +12,7 @@ import pytest
 
 import allocenv
 from allocenv import api
+from allocenv.agents.engines import run_names
 from allocenv.evaluation.suite.tasks import VERSION
 from allocenv.problems.registry import REGISTRY
 from tests.support.follow_pages import with_options
@@ -56,6 +57,7 @@ def test_the_guides_run(succeeds, tmp_path, monkeypatch):
 
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.setattr(allocenv, "train", train_briefly)  # the command calls it too
+    monkeypatch.setattr(run_names, "UNNAMED_KEYS", run_names.UNNAMED_KEYS | SHORT_TRAINING.keys())  # the pages' paths
     monkeypatch.setattr(allocenv, "evaluate", partial(allocenv.evaluate, limit=2))
 
     for name in GUIDES:

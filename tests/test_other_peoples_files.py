@@ -11,7 +11,8 @@ from allocenv.utils.processes.task_cache import ResultCache
 from tests.support.paths import ROOT
 from tests.support.training import train_briefly
 
-RUN = Path("runs/vm/two_stage/vmr2l-seed0")
+RUN = Path("runs/vm/two_stage/mine")
+NAMED = {"name": RUN.name}
 WORK = b"a month's work"
 
 
@@ -26,7 +27,7 @@ def count_surviving_files() -> int:
 
 @pytest.mark.slow
 def test_a_restart_keeps_whatever_was_put_into_the_run():
-    train_briefly()
+    train_briefly(NAMED)
     folders = [path for path in Path("runs").rglob("*") if path.is_dir()]
     folders += [RUN / "checkpoints" / "step-best", RUN / "~baselines" / "mine"]
     for folder in folders:
@@ -36,7 +37,7 @@ def test_a_restart_keeps_whatever_was_put_into_the_run():
     for file in own_curves:
         file.touch()
 
-    train_briefly(resume=False)
+    train_briefly(NAMED, resume=False)
 
     assert count_surviving_files() == len(folders)
     assert len(list(Path().rglob(own_curves[0].name))) == len(folders)
@@ -49,8 +50,8 @@ def test_checkpoints_can_be_a_link_to_a_scratch_folder(tmp_path):
     RUN.mkdir(parents=True)
     (RUN / "checkpoints").symlink_to(tmp_path / "scratch")
 
-    train_briefly({"train.total_steps": 1000})
-    train_briefly(resume=False)
+    train_briefly(NAMED | {"train.total_steps": 1000})
+    train_briefly(NAMED, resume=False)
 
     assert Path("scratch/thesis/text.tex").exists()
     assert (RUN / "checkpoints").is_symlink()
@@ -62,7 +63,7 @@ def test_a_training_refuses_a_folder_with_other_files_of_its_names(name):
     write_atomically(RUN / name, WORK)
 
     with pytest.raises(allocenv.UserError, match=f"{name} would be overwritten"):
-        train_briefly()
+        train_briefly(NAMED)
 
 
 @pytest.mark.parametrize(

@@ -27,7 +27,7 @@ MAX_VALUE_LENGTH = 40
 WIDEN = "widen"
 
 #: The folders above a run show its problem and agent. The rest does not change what a run learns.
-_UNNAMED_KEYS = {"problem", "agent", "seed", "search", INHERIT, *CHANGEABLE_KEYS}
+UNNAMED_KEYS = {"problem", "agent", "seed", "search", INHERIT, *CHANGEABLE_KEYS}
 _NOT_IN_A_WORD = re.compile(r"[^\w.-]+")
 _SEED = re.compile(r"-seed[0-9]+")
 
@@ -74,7 +74,7 @@ def _given_settings(config: RunConfig, source: ConfigSource, layers: ConfigLayer
         given = (as_entries(layers.base.tables) if is_own_base else {}) | layers.settings
 
     _, form_params = split_form(config.problem_name)  # the problem's folder shows them
-    unnamed_keys = _UNNAMED_KEYS | {PARAMS_PREFIX + name for name in form_params}
+    unnamed_keys = UNNAMED_KEYS | {PARAMS_PREFIX + name for name in form_params}
     stored = as_entries(config.to_dict())
     return {key: stored.get(key, value) for key, value in given.items() if key not in unnamed_keys}
 

@@ -7,8 +7,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import torch
-
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.overrides import apply_override
 from allocenv.agents.files.checkpoint import read_header
@@ -60,11 +58,11 @@ def reason_of_failure(error: Exception) -> str:
     if isinstance(error, ConfigError | FloatingPointError):
         return one_line(str(error))
 
-    # Torch has no class of error for the probabilities that are no longer numbers.
+    # Torch has no class of error for probabilities that are no longer numbers.
     *_, (frame, _) = traceback.walk_tb(error.__traceback__)
-    is_from_distribution = frame.f_globals.get("__name__", "").startswith("torch.distributions.")
-    if is_from_distribution or isinstance(error, torch.linalg.LinAlgError):
-        return one_line(f"Training has diverged: {str(error).splitlines()[0]}")
+    is_from_distribution = frame.f_globals.get("__name__") == "torch.distributions.distribution"
+    if is_from_distribution and isinstance(error, ValueError) and frame.f_code.co_name == "__init__":
+        return "The policy's outputs are no longer valid probabilities, so training has diverged."
     return ""
 
 

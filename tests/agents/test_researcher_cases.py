@@ -83,7 +83,9 @@ def test_dqn_has_a_short_name_and_acts_legally(succeeds):
 @pytest.mark.slow
 def test_runs_of_the_same_name_get_a_row_each(succeeds):
     for folder, width in (("narrow", 8), ("wide", 16)):
-        succeeds("train", "tiny.toml", "--out", folder, "--set", f"agent_params.width={width}")
+        succeeds(
+            "train", "tiny.toml", "--out", folder, "--set", f"agent_params.width={width}", "--set", "name=tiny-seed0"
+        )
 
     run = "vm/maskable_ppo/tiny-seed0"
     succeeds(*EVALUATE, "--agent", f"narrow/{run}", "--agent", f"wide/{run}", "--out", "out")

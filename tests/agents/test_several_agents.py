@@ -63,7 +63,7 @@ def test_a_users_problem_stands_for_both_learners_unless_a_setting_belongs_to_on
         (["vm/two_stage,vmr2l", "--set", "name=mine"], "expected runs of different names"),
         (["vm/two_stage,cma_es", "--set", "agent_params.gamma=0.9"], "gamma"),
         (["vm", "budget", "--set", "n_pms=5"], "budget: --set: budget has no parameter n_pms"),
-        (["vm", "budget/cma_es", "--widen", 2], "budget/cma_es: cma_es-seed0: shards do not work"),
+        (["vm", "budget/cma_es", "--widen", 2], "budget/cma_es: cma_es-widen=2-seed0: shards do not work"),
     ],
 )
 def test_agents_that_cannot_train_together_are_refused(arguments, message, fails):
@@ -82,9 +82,9 @@ def test_the_command_names_the_better_run_and_processes_change_nothing(cli, monk
     _, _, err = cli(*command, "--out", "two", "--processes", 2)
 
     chosen = Path(re.search(r"Saved in (\S+)\. Next", out)[1])
-    assert chosen.name == "cma_es-seed0"  # PPO has had a single update
+    assert chosen.name == "cma_es-shown_count=7-seed0"  # PPO has had a single update
     assert f"is two/{chosen.relative_to('one').as_posix()}, judged on " in err
-    assert re.search(r"cma_es-seed0 +yours .* [\d.]+% ± [\d.]+ better", err)
+    assert re.search(r"cma_es-shown_count=7-seed0 +yours .* [\d.]+% ± [\d.]+ better", err)
     assert err.count("context['count'] is 7") == 1
     assert len(n_baselines) == 1  # the runs in one process share them
     for run in Path("one").glob("*/*/*-seed0"):

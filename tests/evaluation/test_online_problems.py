@@ -239,7 +239,8 @@ def test_the_guide_leads_from_a_class_to_a_served_decision(tmp_path, monkeypatch
     monkeypatch.syspath_prepend(tmp_path)
 
     assert allocenv.check_problem("hosts:Hosts", episodes=2) == []
-    succeeds("train", "hosts:Hosts/cma_es", "--steps", 1, "--set", "n_requests=20", "--no-progress")
+    shorter = ("--steps", 1, "--set", "n_requests=20", "--set", "name=cma_es-seed0")  # the name that the page loads
+    succeeds("train", "hosts:Hosts/cma_es", *shorter, "--no-progress")
     succeeds("export", "onnx", "runs/hosts.Hosts/cma_es/cma_es-seed0", "--out", "hosts.onnx")
     exec(deciding_code + serving_code, {})
 

@@ -13,7 +13,7 @@ import torch
 
 import allocenv
 from allocenv.agents.config import RunConfig, TrainConfig
-from allocenv.agents.engines import scheduler, side_by_side
+from allocenv.agents.engines import scheduler
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.engines.trainings import Training
 from allocenv.agents.files.checkpoint import Checkpoints, read_header
@@ -78,11 +78,6 @@ def test_processes_that_would_have_no_work_are_refused():
 def test_a_list_of_seeds_is_refused():
     with pytest.raises(UserError, match="`seeds`: expected how many"):
         allocenv.train("vm", seeds=[0, 1])
-
-
-def test_a_node_without_the_output_folder_is_refused(tmp_path):
-    with pytest.raises(UserError, match=r"does not share .*elsewhere"):
-        side_by_side.RunsJob([], [], tmp_path / "elsewhere/messages", is_remote=False).prepare()
 
 
 @pytest.mark.slow

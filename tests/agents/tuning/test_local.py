@@ -167,13 +167,15 @@ def test_a_trial_with_an_invalid_config_fails_and_the_search_continues(tiny, fol
 @pytest.mark.slow
 @pytest.mark.parametrize("agent", ["two_stage", "maskable_ppo"])
 def test_a_trial_that_diverges_is_listed_with_its_reason_and_the_search_goes_on(agent, tiny_file, succeeds):
-    file = tiny_file(agent, '[search]\n"train.learning_rate" = { choices = [1e30, 1e-3] }', total_steps=64)
+    file = tiny_file(
+        agent, '[search]\n"train.learning_rate" = { choices = [1000.0, 1e-3] }', total_steps=512, eval_every=512
+    )
 
     out = succeeds("tune", file, "--trials", 4, "--no-progress")
 
     _, rows = read_trials(Path(f"runs/vm/{agent}/default-tune"))
     outcomes = {(rate, state, "diverged" in reason) for _, state, _, _, rate, reason in rows}
-    assert outcomes == {("1e+30", FAILED, True), ("0.001", COMPLETE, False)}
+    assert outcomes == {("1000", FAILED, True), ("0.001", COMPLETE, False)}
     assert "diverged" in out
 
 

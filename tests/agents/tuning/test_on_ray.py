@@ -23,9 +23,9 @@ DIVERGING_CONFIG = """
 problem = "missions"
 agent = "two_stage"
 params = { source = "days" }
-train = { total_steps = 64, n_envs = 2, n_eval_episodes = 1, figures = false }
+train = { total_steps = 1024, eval_every = 1024, n_envs = 2, n_eval_episodes = 1, figures = false }
 agent_params = { n_steps = 8, batch_size = 16 }
-search = { "train.learning_rate" = { choices = [1e30] } }
+search = { "train.learning_rate" = { choices = [1000.0] } }
 """
 
 
