@@ -11,7 +11,7 @@ from allocenv.core import Array, Instance, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.problem.view import View
-from allocenv.core.solving.rollout import graph_batch_size
+from allocenv.core.solving.rollout import episode_player, graph_batch_size
 
 
 class Round(NamedTuple):
@@ -83,8 +83,26 @@ class GenerationJob:
             by_instance = [play_episodes(self.problem, each, policy, task.max_steps, ranges) for each in instances]
             episodes = [list(of_candidate) for of_candidate in zip(*by_instance, strict=True)]
         else:
-            episodes = self._play_in_batches(instances, policy, task.max_steps, ranges)
+            compiled = self._play_compiled(instances, policy, task.max_steps)
+            episodes = compiled or self._play_in_batches(instances, policy, task.max_steps, ranges)
         return RoundResult(episodes, ranges)
+
+    def _play_compiled(
+        self, instances: Sequence[Instance], policy: LinearPolicy, max_steps: int
+    ) -> list[list[Played]] | None:
+        """Let the problem play each candidate itself. Return None if it cannot, or if we must watch the steps."""
+        if self.measures_ranges or max_steps < self.problem.max_steps:
+            return None
+
+        by_candidate = []
+        for weights in policy.weights:
+            play_episode = episode_player(self.problem, policy._replace(weights=weights))
+            if play_episode is None:
+                return None
+
+            episodes = map(play_episode, instances)
+            by_candidate.append([Played(not each.valid, each.cost, len(each.actions)) for each in episodes])
+        return by_candidate
 
     def _play_in_batches(
         self, instances: Sequence[Instance], policy: LinearPolicy, max_steps: int, ranges: Array

@@ -15,19 +15,24 @@ T terms: the features, and then the factors.
 
 import math
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, FloatArray, IntArray, LongArray, Problem
+from allocenv.agents.nn.live_features import refusing_non_finite
+from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray, Problem, Sizes
 from allocenv.core.batch import Batch
 from allocenv.core.graph.graph import NO_NODE, Graph, rows_of
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.problem.graph_variants import column_names, observed_schema
 from allocenv.core.problem.view import ADDED_FEATURES, View
-from allocenv.jit import kernel
+from allocenv.core.solving.compiled import Chooser, LiveObservation
+from allocenv.jit import by_address, direct, kernel
 
 CONTEXT = "context"
+#: The groups of a pair's features in the derived graph, in the order of its columns, and the arrays that hold them.
+DERIVED_GROUPS = {"pairs": "placements", "items": "slots", "places": "bins"}
 TIE = 1e-9  # scores this close count as equal, so that rounding cannot change the choice
 NO_LIMIT = float(np.finfo(np.float32).max)
 
@@ -135,6 +140,33 @@ class LinearPolicy(NamedTuple):
         """Return one action per row, [B, 2]."""
         return self.decisions(batch.graph()).best(batch.n)
 
+    def compiled_network(self, sizes: Sizes) -> "LinearPolicy | None":
+        """Return the policy itself if it can decide from the arrays of a single slot; see `compiled.py`.
+
+        It cannot if it reads a problem's own graph, or if each row of a batch has its own weights.
+        """
+        n_pair_columns = sizes.placement_features + sizes.slot_features + sizes.bin_features
+        n_columns = dict.fromkeys(DERIVED_GROUPS, n_pair_columns) | {CONTEXT: sizes.context}
+        reads_arrays = all(term.column < n_columns.get(term.group, 0) for terms in self.terms for term in terms)
+        return self if reads_arrays and sizes.slots == 1 and self.weights.ndim == 2 else None
+
+    def chooser(self, live: LiveObservation) -> Chooser:
+        """Bind the policy to an observation with the sizes that `compiled_network` has accepted."""
+        features, factors = self.terms
+        n_placements = live.placement_mask.shape[1]
+        workspace = _Workspace(
+            feature_columns=_columns(features),
+            factor_columns=_columns(factors),
+            is_context=np.array([term.group == CONTEXT for term in factors], np.bool_),
+            features=np.empty((len(features), n_placements), np.float32),
+            factors=np.empty(len(factors), np.float32),
+            placements=np.empty(n_placements, np.int64),
+            scores=np.empty(n_placements),
+        )
+
+        arguments = (live, self.weights, self.limits, workspace)
+        return refusing_non_finite(partial(direct(_best_live_action, *arguments), *arguments), live)
+
     def decisions(self, graph: Graph) -> Decisions:
         """Return all legal decisions of a graph. Each scores as much as its pick and its option together."""
         scores = np.append(self._choice_scores(graph), 0.0)
@@ -218,6 +250,61 @@ def widen_to_graph(ranges: Array, terms: Terms, graph: Graph, rows: Array) -> No
         np.maximum.at(ranges[:, 1, index], rows[episodes], values.astype(np.float64))
 
 
+@by_address
+class _Workspace(NamedTuple):
+    """Where the terms are in a `LiveObservation`, and scratch space for its L placements."""
+
+    feature_columns: LongArray  # [F]
+    factor_columns: LongArray  # [K - 2]
+    is_context: BoolArray  # [K - 2]  the other factors are features of the slot
+    features: FloatArray  # [F, L]
+    factors: FloatArray  # [K - 2]
+    placements: LongArray  # [L]  the legal ones come first
+    scores: Array  # [L]
+
+
+@kernel
+def _best_live_action(live: LiveObservation, weights: Array, limits: Array, work: _Workspace) -> tuple[int, int]:
+    """Return the only slot and its first best placement; zeros if none is legal."""
+    n_legal = 0
+    for placement in range(len(work.placements)):
+        if live.obs.slot_mask[0, 0] and live.placement_mask[0, placement]:
+            work.placements[n_legal] = placement
+            n_legal += 1
+    if n_legal == 0:
+        return 0, 0
+
+    placements = work.placements[:n_legal]
+    for feature, column in enumerate(work.feature_columns):
+        for placement in placements:
+            work.features[feature, placement] = _pair_feature(live, placement, column)
+    for factor, column in enumerate(work.factor_columns):
+        is_context = work.is_context[factor]
+        work.factors[factor] = live.obs.context[0, column] if is_context else _pair_feature(live, 0, column)
+
+    scores = work.scores[:n_legal]
+    _score_pairs(work.features, work.factors, placements, weights, limits, scores)
+    return 0, placements[_first_best(scores)]
+
+
+@kernel
+def _pair_feature(live: LiveObservation, placement: int, column: int) -> float:
+    """Return a feature of the derived graph's pair of the only slot and a placement."""
+    obs = live.obs
+    first_of_slot = live.placement_features.shape[2]
+    first_of_bin = first_of_slot + obs.slots.shape[2]
+    n_variants = live.placement_mask.shape[1] // obs.bins.shape[1]
+
+    value: float
+    if column < first_of_slot:
+        value = live.placement_features[0, placement, column]
+    elif column < first_of_bin:
+        value = obs.slots[0, 0, column - first_of_slot]
+    else:
+        value = obs.bins[0, placement // n_variants, column - first_of_bin]
+    return value
+
+
 @kernel
 def _find_best_pairs(
     features: FloatArray,  # [F, all pairs]
@@ -239,17 +326,24 @@ def _find_best_pairs(
         _widen(ranges[row], features, factors, pairs)
         _score_pairs(features, factors, pairs, weights[row], limits, scores)
 
-        best_score = -np.inf
         for score in scores:
             if not math.isfinite(score):
                 return False
-            best_score = max(best_score, score)
-
-        first_best = 0
-        while scores[first_best] < best_score - TIE:
-            first_best += 1
-        out[index] = pairs[first_best]
+        out[index] = pairs[_first_best(scores)]
     return True
+
+
+@kernel
+def _first_best(scores: Array) -> int:
+    """Return the index of the first score that ties with the highest, as `Decisions.best` does."""
+    best_score = -np.inf
+    for score in scores:
+        best_score = max(best_score, score)
+
+    first_best = 0
+    while scores[first_best] < best_score - TIE:
+        first_best += 1
+    return first_best
 
 
 @kernel
@@ -295,7 +389,7 @@ def _derived_terms(problem: Problem) -> list[Term]:
 
     terms = []
     first_column = 0
-    for group, array in (("pairs", "placements"), ("items", "slots"), ("places", "bins")):
+    for group, array in DERIVED_GROUPS.items():
         group_names = getattr(names, array)
         n_own = len(group_names) - has_added * len(getattr(ADDED_FEATURES, array))
         terms += [Term(group, name, column) for column, name in enumerate(group_names[:n_own], start=first_column)]
