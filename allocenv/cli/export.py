@@ -28,6 +28,7 @@ EXAMPLE_PROBLEMS = {
     "lot_sizing": "LotSizing",
     "inventory": "Inventory",
     "bin_packing": "BinPacking",
+    "servers": "Servers",
 }
 
 EXAMPLES = {
@@ -100,7 +101,8 @@ def export_example(
         str,
         typer.Argument(
             help="ppo: PPO in a single file. network, graph_network: the tree or graph network. "
-            "tardiness, job_shop: an offline problem. admission, lot_sizing, inventory, bin_packing: an online one."
+            "tardiness, job_shop: an offline problem. "
+            "admission, lot_sizing, inventory, bin_packing, servers: an online one."
         ),
     ] = "ppo",
     out: Annotated[Path | None, typer.Option(help="The file to write.")] = None,

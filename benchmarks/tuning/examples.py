@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv import EpisodeProblem
 from allocenv.core.solving.episode_rule import choose_decision
-from allocenv.examples import admission, inventory, lot_sizing
+from allocenv.examples import admission, inventory, lot_sizing, servers
 
 
 def mean_cost(problem: EpisodeProblem, rule: Any, n_instances: int) -> float:
@@ -47,10 +47,14 @@ def main() -> None:
     def reservation(cloud: Any, view: Any, small: int, medium: int, large: int) -> Any:
         return admission.reservation(cloud, view, (small, 0, medium, 0, large, 0))  # the dear classes need no reserve
 
+    def threshold(farm: Any, view: Any, *shortest_queues: int) -> Any:
+        return servers.threshold(farm, view, (1, *shortest_queues))  # the fastest server takes any job
+
     tune(inventory.Inventory(), inventory.base_stock, start=[25], steps=[1], n_instances=300)
     tune(inventory.Inventory(), inventory.base_stock, start=[26, 5], steps=[1, 1], n_instances=300)
     tune(lot_sizing.LotSizing(), lot_sizing.reorder_point, start=[1.0, 4.0], steps=[0.2, 0.25], n_instances=300)
     tune(admission.Admission(), reservation, start=[16, 12, 8], steps=[2, 2, 2], n_instances=100)
+    tune(servers.Servers(), threshold, start=[1, 3, 6, 18], steps=[1, 1, 1, 2], n_instances=100)
 
 
 if __name__ == "__main__":
