@@ -109,6 +109,11 @@ class Trainable(ABC):
         """Return the weights of a linear policy by name. Raises UserError for any other policy."""
         raise UserError(f"{self.config.name}: only cma_es has a formula, and this is {self.config.agent}.")
 
+    @property
+    def centres_rewards(self) -> bool:
+        """Whether the training has met a choice to wait, and centres the rewards; see `two_stage/episode_groups.py`."""
+        return False
+
     def outline(self) -> str:
         """Return a sentence about the coming training, which `train` prints at its start; or nothing."""
         return ""

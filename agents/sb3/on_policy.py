@@ -36,6 +36,9 @@ class OnPolicyAgent(SB3Agent[OnPolicyAlgorithm]):
         """Set everything that decays over the training, such as the learning rate, for the next update."""
         self.model._update_current_progress_remaining(n_steps, total_steps)
 
+    def start_centring(self) -> None:
+        """Centre the rewards from now on, as another shard does. An agent that `centres_rewards` defines this."""
+
     def collect_rollout(self) -> None:
         """Fill the model's rollout buffer with `n_steps` steps of each environment, unless a callback stops it."""
         model = self.model

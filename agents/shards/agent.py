@@ -58,6 +58,8 @@ class ShardedAgent(Trainable):
         iterations: list[Iteration] = self.ranks(Rank.iterate, self.steps_done, self.weights())
         self.agent.load_weights(iterations[0].weights)
         self.agent.model.num_timesteps = iterations[0].step
+        if iterations[0].centres_rewards:
+            self.agent.start_centring()
 
         for name, value in iterations[0].logged.items():
             self.logger.record(name, value, exclude="tensorboard" if name == "train/n_updates" else None)
@@ -91,6 +93,10 @@ class ShardedAgent(Trainable):
     @property
     def steps_done(self) -> int:
         return self.agent.steps_done
+
+    @property
+    def centres_rewards(self) -> bool:
+        return self.agent.centres_rewards
 
     def decisions_per_step(self, problem: Problem) -> float:  # type: ignore[override]
         return self.agent.decisions_per_step(problem)

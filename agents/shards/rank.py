@@ -36,6 +36,7 @@ class Iteration(NamedTuple):
     step: int  # the steps of the whole training so far
     episodes: list[EpisodeInfo]  # the episodes that have ended in the rank's shards
     logged: dict[str, Any]  # the values for TensorBoard
+    centres_rewards: bool
     weights: Weights  # empty, except from the first rank
 
 
@@ -78,6 +79,7 @@ class Rank:
         lengths = self._gather([torch.tensor(shard.collect_rollout(step)) for shard in self.shards]).tolist()
         for shard in self.shards:
             shard.model.num_timesteps = step + sum(lengths)
+        self._agree_on_centring()
 
         # The statistics of features and of batch normalisation are those of the first shard.
         first = self.shards[0]
@@ -87,7 +89,8 @@ class Rank:
         episodes = [episode for shard in self.shards for episode in shard.agent.recent_episodes]
         logged = dict(first.model.logger.name_to_value)
         first.model.logger.dump()
-        return Iteration(step + sum(lengths), episodes, logged, first.agent.weights() if self.index == 0 else {})
+        new_weights = first.agent.weights() if self.index == 0 else {}
+        return Iteration(step + sum(lengths), episodes, logged, first.agent.centres_rewards, new_weights)
 
     def states(self) -> list[dict[str, Any]]:
         """Return the state of each of its shards."""
@@ -98,6 +101,12 @@ class Rank:
         for shard, state in zip(self.shards, all_states[self.own], strict=True):
             shard.load_state_dict(state)
             shard.model._n_updates = all_states[0]["counters"].get("_n_updates", 0)
+
+    def _agree_on_centring(self) -> None:
+        """Once a shard has met a wait, let all centre their rewards, since they train one critic."""
+        if self._gather([torch.tensor(int(shard.agent.centres_rewards)) for shard in self.shards]).any():
+            for shard in self.shards:
+                shard.agent.start_centring()
 
     def _train_epoch(self, lengths: Sequence[int], history: History) -> bool:
         """Take a gradient step on each minibatch. Return False after an early stop, at which all ranks agree."""

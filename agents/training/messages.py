@@ -55,6 +55,11 @@ class TrainingMessages:
             distance = f"within {100 * baselines.room:.2g}% of the optimum" if baselines.room else "optimal"
             self.progress.print(f"Note: {baselines.rule} is proven to be {distance} here, so expect a tie at best.")
 
+    def print_centring(self) -> None:
+        """Say that the training has met a choice to wait."""
+        if self.is_alone:
+            self.progress.print("Some decisions wait, so the rewards were centred on the work that is `missing`.")
+
     def print_end(self) -> None:
         """Say which checkpoint of a finished training will be used, unless validation has chosen the last."""
         best_rank = self.history.best_rank

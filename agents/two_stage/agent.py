@@ -335,6 +335,14 @@ class TwoStageAgent(OnPolicyAgent):
         else:
             super().collect_rollout()
 
+    @property
+    def centres_rewards(self) -> bool:
+        return isinstance(self.env, GroupVecEnv) and self.env.centres_rewards
+
+    def start_centring(self) -> None:
+        assert isinstance(self.env, GroupVecEnv)
+        self.env.centres_rewards = True
+
     def validate_settings(self) -> None:
         params = self.config.agent_params
         if isinstance(self.env, GraphVecEnv):
@@ -367,6 +375,7 @@ class TwoStageAgent(OnPolicyAgent):
             temperature=params.sampling_temperature,
             has_critic=params.vf_coef > 0,
             reward_scale=self.env.reward_scale,
+            is_centred_by_waits=params.group_size > 1,
         )
 
     def actor(self) -> Agent:

@@ -22,6 +22,7 @@ from allocenv.agents.two_stage.solver import SECONDS_PER_STEP, Trajectory, row_s
 from allocenv.core import Array, FloatArray, Instance, IntArray, LongArray, Problem
 from allocenv.core.arrays import named_arrays
 from allocenv.core.batch import Batch
+from allocenv.core.problem.work import WorkTally, missing_of
 from allocenv.core.solving import clock
 from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.jit import kernel
@@ -69,6 +70,8 @@ class Beam:
         self.plans = PartialPlans(np.zeros((1, 0, 2), np.int32), np.zeros(1), np.zeros(1), np.zeros(1, np.int64))
         self.is_finished = False
         self.n_repeats = 0
+        self._tally = WorkTally()
+        self._all_work = self._missing().item()
 
         self.best = Trajectory(np.inf, self.plans.actions[0])
         self._best_return = -np.inf
@@ -88,7 +91,9 @@ class Beam:
 
         self.plans = children.take(chosen)
         self.batch = self.batch.take(parents[chosen])
+        missing_before = self._missing()
         outcome = self.batch.step(self.plans.actions[:, -1])
+        self._tally.add(missing_before, self._missing())
         self.plans.returns[:] += outcome.rewards / self.policy.reward_scale
 
         for row in np.flatnonzero(~outcome.illegal & (outcome.terminated | self.problem.may_stop)).tolist():
@@ -128,9 +133,26 @@ class Beam:
             keys=self._keys(parents, actions),
         )
 
-        ranks = children.returns + scores.values()[parents] - GAP_COST * children.gaps
+        ranks = children.returns + self._returns_to_come(scores)[parents] - GAP_COST * children.gaps
         ranks[:1] = np.inf  # the most likely action of the first plan
         return parents, children, ranks
+
+    def _returns_to_come(self, scores: Scores) -> Array:
+        """Return the rewards that each plan is predicted to earn from now on, [B].
+
+        A critic of centred rewards leaves out the average reward of the work that is left, and a plan that has waited
+        has more of that. As in training, the average is that of the steps so far.
+        """
+        if not (self.policy.is_centred_by_waits and self._tally.shows_waits):
+            return scores.values()
+
+        missing = self._missing()
+        average_reward = self.plans.returns.sum() / max((self._all_work - missing).sum(), 1)
+        returns: Array = scores.values() + average_reward * missing
+        return returns
+
+    def _missing(self) -> LongArray:
+        return missing_of(self.batch.state, self.batch.n)
 
     def _keys(self, parents: Array, actions: IntArray) -> LongArray:
         """Return the children's keys. A sum of hashes does not depend on the order of the decisions."""

@@ -88,6 +88,7 @@ class TwoStagePolicy:
         temperature: the softmax temperature for sampling.
         has_critic: whether the network has learned its values, so that a beam search can rely on them.
         reward_scale: the unit of those values, in that of the problem's rewards.
+        is_centred_by_waits: whether those values are of centred rewards, if the problem has a choice to wait.
     """
 
     network: AnyDecodable
@@ -97,6 +98,7 @@ class TwoStagePolicy:
     temperature: float = 1.0
     has_critic: bool = False
     reward_scale: float = 1.0
+    is_centred_by_waits: bool = False
     _scorer: LogitScorer | None = field(default=None, repr=False)
 
     @property

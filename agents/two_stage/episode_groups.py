@@ -4,13 +4,19 @@ Where instances differ much more than policies do, a return says little about th
 returns on the same instance removes that noise, and makes a critic optional. It also allows a high lambda, which is
 needed where an observation suffices for a policy, but not for a critic to predict the cost.
 
+A decision to wait takes a step, but leaves all the work. The critic would have to know what that work will cost, and on
+a long episode it never learns to. Each wait then seems to save the cost of an average step. So the rewards are
+*centred*: each unit by which a step lowers the view's `missing` is refunded the group's average cost of such a unit.
+That can harm a problem without waits, so it begins with the first rollout that shows one, and then stays on.
+
 Shapes: B rows, T steps. Consecutive rows form a group.
 
 Sources: Kwon et al., "POMO", NeurIPS 2020, section 4.2; Kool et al., "Buy 4 REINFORCE samples, get a baseline for
 free!", ICLR workshop 2019; Mao et al., "Variance reduction for reinforcement learning in input-driven environments",
-ICLR 2019.
+ICLR 2019; Naik et al., "Reward centering", RLC 2024.
 """
 
+from dataclasses import asdict
 from typing import Any
 
 import numpy as np
@@ -23,7 +29,8 @@ from torch import Tensor
 
 from allocenv.agents.two_stage.graph.rollouts import GraphBuffer, GraphVecEnv
 from allocenv.agents.two_stage.policy import TwoStageBuffer
-from allocenv.core import Array, BoolArray, Outcome, Problem
+from allocenv.core import Array, BoolArray, LongArray, Outcome, Problem
+from allocenv.core.problem.work import WorkTally, missing_of
 from allocenv.wrappers.conversion import ObsDict, as_pairs
 from allocenv.wrappers.sb3 import AllocVecEnv
 
@@ -37,12 +44,18 @@ class GroupVecEnv(AllocVecEnv):
 
     Attributes:
         is_running: whether each row's episode goes on, [B].
+        work_done: by how much the latest step has lowered each row's `missing`, [B]. An episode's end leaves none.
+        tally: the changes of `missing` in all steps so far.
+        centres_rewards: whether the tally has ever shown waits.
     """
 
     def __init__(self, problem: Problem, n_envs: int, group_size: int, seed: int = 0, threads: int = 1) -> None:
         super().__init__(problem, n_envs, seed, threads)
         self.group_size = group_size
         self.is_running: BoolArray = np.zeros(n_envs, np.bool_)
+        self.work_done: LongArray = np.zeros(n_envs, np.int64)
+        self.tally = WorkTally()
+        self.centres_rewards = False
 
     def restart_ended_groups(self) -> ObsDict:
         """Start each group in which no episode is running on a new instance, and return the observation."""
@@ -61,10 +74,13 @@ class GroupVecEnv(AllocVecEnv):
         return self.observe()
 
     def state_dict(self) -> dict[str, Any]:
-        return super().state_dict() | {"is_running": self.is_running.copy()}
+        centring = {"tally": asdict(self.tally), "centres_rewards": self.centres_rewards}
+        return super().state_dict() | {"is_running": self.is_running.copy()} | centring
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
         self.is_running[:] = saved["is_running"]
+        self.tally = WorkTally(**saved["tally"])
+        self.centres_rewards = saved["centres_rewards"]
         super().load_state_dict(saved)
 
     def _reset_batch(self, seed: int | None) -> None:
@@ -79,7 +95,15 @@ class GroupVecEnv(AllocVecEnv):
 
     def _apply(self, actions: Array) -> Outcome:
         pairs = as_pairs(actions, self.num_envs, self.problem.sizes)
-        return self.batch.step_rows(pairs, np.flatnonzero(self.is_running))
+        rows = np.flatnonzero(self.is_running)
+
+        before = missing_of(self.batch.state, self.num_envs)
+        outcome = self.batch.step_rows(pairs, rows)
+        after = missing_of(self.batch.state, self.num_envs)
+
+        self.tally.add(before[rows], after[rows])
+        self.work_done = (before - after * ~outcome.terminated) * self.is_running
+        return outcome
 
 
 class GraphGroupVecEnv(GraphVecEnv, GroupVecEnv):
@@ -96,6 +120,9 @@ class GroupBuffer(DictRolloutBuffer):
     episode's reward-to-go is compared with the others' mean reward-to-go.
 
     It is the first base of a network's own buffer, which learns only from the entries that are `is_played`.
+
+    Attributes:
+        work_done: by how much each step has lowered `missing`, [T, B].
     """
 
     is_played: BoolArray
@@ -108,6 +135,15 @@ class GroupBuffer(DictRolloutBuffer):
     def reset(self) -> None:
         super().reset()
         self.is_played[:] = False
+        self.work_done = np.zeros_like(self.rewards)
+
+    def centre_rewards(self) -> None:
+        """Take from each step's reward what its group has earned on average for as much work."""
+        earned, done = (
+            values.reshape(len(values), -1, self.group_size).sum(axis=(0, 2))
+            for values in (self.rewards, self.work_done)
+        )
+        self.rewards -= self.work_done * np.repeat(earned / np.maximum(done, 1), self.group_size)
 
     def compute_returns_and_advantage(self, last_values: Tensor, dones: Array) -> None:
         # Each step after the end of an episode counts as an episode of its own, which is worth nothing.
@@ -175,6 +211,7 @@ def collect_groups(model: OnPolicyAlgorithm, env: GroupVecEnv, buffer: GroupBuff
             return False
         model._update_info_buffer(infos, dones)
 
+        buffer.work_done[buffer.pos] = env.work_done
         buffer.add(obs, actions, rewards, is_played & ~was_running, values, log_probs)
         obs = new_obs
 
@@ -184,6 +221,10 @@ def collect_groups(model: OnPolicyAlgorithm, env: GroupVecEnv, buffer: GroupBuff
             with torch.no_grad():
                 final_values = policy.predict_values(obs_as_tensor(obs, model.device))
             buffer.rewards[buffer.pos - 1] += model.gamma * is_truncated * final_values.cpu().numpy()
+
+    env.centres_rewards |= env.tally.shows_waits
+    if env.centres_rewards:
+        buffer.centre_rewards()
 
     with torch.no_grad():
         last_values = policy.predict_values(obs_as_tensor(obs, model.device))

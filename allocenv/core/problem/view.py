@@ -44,6 +44,8 @@ class View:
         pairs: those of putting an item in a place, [I, P] each. The values of illegal pairs are ignored.
         context: those of the whole episode, a number each.
         missing: how many more decisions a feasible plan needs. An episode that ends above 0 is a dead end.
+            If a decision can wait, count all the work that is left, including arrivals that are still hidden. PPO needs
+            that to judge a wait. No agent sees this number.
     """
 
     legal: BoolArray
