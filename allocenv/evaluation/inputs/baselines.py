@@ -159,6 +159,8 @@ def _validate_parameters_suit(problem: Problem, name: str) -> None:
         reason = "greedy tries each decision, and so sees its outcome, unless the problem is `fully_observable`"
         raise ArgumentError(f"`against`: {reason}. Ask for {ORACLE_GREEDY}.")
     if params := spec_of(problem).solver_requirements.get(name) or needed_params(name, problem):
+        if isinstance(params, str):
+            raise ArgumentError(f"`against`: {name} works only {params}.")
         settings = ", ".join(format_assignments(params))
         raise ArgumentError(f"`against`: {name} works only if you set the problem's {settings}.")
 

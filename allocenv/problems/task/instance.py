@@ -83,6 +83,16 @@ def find_impossible_tasks(ability: IntArray, need: IntArray, owner: IntArray | L
     return np.flatnonzero((available < need).any(axis=1))
 
 
+def needs_teams(instance: TaskInstance) -> bool:
+    """Return whether there is a task that several entities can do together, but none alone."""
+    is_able = (instance.ability >= instance.need[:, None]).all(axis=2)  # [Q, M]
+    owned = np.flatnonzero(instance.owner != NO_OWNER)
+    is_able[owned, instance.owner[owned]] = False
+
+    n_impossible = len(find_impossible_tasks(instance.ability, instance.need, instance.owner))
+    return int(np.count_nonzero(~is_able.any(axis=1))) > n_impossible
+
+
 def build_instance(
     cost: ArrayLike,
     ability: ArrayLike,
