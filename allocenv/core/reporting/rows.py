@@ -80,6 +80,7 @@ class Column:
     scale: float = 1.0
     interval: bool = True
     brief: bool = True  # also shown in a terminal, which has room for about five columns
+    is_main: bool = False  # shown there even without the details, beside the objective
 
 
 def pack_plan(actions: IntArray) -> str:

@@ -138,6 +138,12 @@ def metric_cells(summary: MethodSummary, results: ResultData, brief: bool = Fals
     return cells
 
 
+def main_metric_cells(summary: MethodSummary, results: ResultData) -> list[Cell]:
+    """Return the cells of those own columns that even the short table has."""
+    cells = zip(results.columns, metric_cells(summary, results), strict=True)
+    return [cell._replace(optional=False) for column, cell in cells if column.is_main]
+
+
 def proof_cell(summary: MethodSummary) -> Cell:
     """Return the number of plans that the method has proven optimal."""
     if summary.n_proven == 0:

@@ -40,6 +40,7 @@ from allocenv.evaluation.tables.columns import (
     TIME,
     Cell,
     main_cells,
+    main_metric_cells,
     metric_cells,
     name_cell,
     objective_decimals,
@@ -106,6 +107,8 @@ def short_notes(results: ResultData, reference: str | None = None) -> list[str]:
         sentences.append(NOT_SIGNIFICANT_SENTENCE)
     if results.shows_excess:
         sentences += map(str, _bound_notes(results))
+    if any(column.is_main for column in results.columns):
+        sentences.append(results.caption)
     return [*sentences, *map(str, with_weight(results.notes, Weight.SETTING))]
 
 
@@ -140,9 +143,15 @@ def terminal_table(
 
 
 def short_rows(results: ResultData, reference: str | None = None, details: bool = False) -> list[list[Cell]]:
-    """Return the general columns. Without `details` there is no score, and a time only if a method searches."""
+    """Return the general columns. Without `details` there is no score, and a time only if a method searches.
+
+    The details have a second table for the problem's own columns. Without them, the main ones are added here.
+    """
     reference = choose_reference(results.final(), reference)
-    rows = [_terminal_row(summary, results, reference) for summary in summarize(results, reference)]
+    rows = [
+        _terminal_row(summary, results, reference) + ([] if details else main_metric_cells(summary, results))
+        for summary in summarize(results, reference)
+    ]
 
     has_search = any(map(results.is_search, results.methods))
     left_out = () if details else ("score",) if has_search else ("score", TIME)

@@ -8,7 +8,7 @@ from allocenv.core.instances.own_data import DataSplit, OwnData, split_folder
 from allocenv.problems.task.instance import NO_RULES, TaskInstance
 from allocenv.problems.task.instances.files import stated_rules
 from allocenv.problems.task.problem import TaskAllocation
-from allocenv.problems.task.report import describe_rules
+from allocenv.problems.task.report import describe_rules, longest_day
 from allocenv.utils.hashing import fingerprint
 
 
@@ -38,4 +38,11 @@ def stated_params(problem: TaskAllocation) -> dict[str, object]:
     return {name: value for instance in problem.file_instances for name, value in stated_rules(instance).items()}
 
 
-OWN_DATA = OwnData(split=split, checksums=checksums, parts=tasks_of, parts_name="tasks", stated_params=stated_params)
+OWN_DATA = OwnData(
+    split=split,
+    checksums=checksums,
+    parts=tasks_of,
+    parts_name="tasks",
+    stated_params=stated_params,
+    longest_episode=longest_day,
+)

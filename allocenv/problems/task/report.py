@@ -38,9 +38,9 @@ HORIZON_BLIND_METHODS = ("random", "random_teams", "greedy", *DISPATCH_RULES)  #
 
 PLAIN_COLUMNS = (
     Column("tasks undone", "undone", interval=False),
-    Column("response", "response", digits=2, interval=False),
+    Column("response", "response", digits=2, interval=False, is_main=True),
 )
-PLAIN_CAPTION = "The response is the mean time from a task's arrival until its team is there."
+PLAIN_CAPTION = "The response is the mean time from a finished task's arrival until its team is there."
 
 
 def baselines(problem: TaskAllocation) -> Baselines:
@@ -134,8 +134,7 @@ def training_limits(problem: TaskAllocation) -> list[str]:
     instances = problem.file_instances
     warnings = [_horizon_caution(problem, instances)]
 
-    by_member = not problem.sends_teams
-    n_actions = max((max_actions(problem.params_of(each), each, by_member) for each in instances), default=0)
+    n_actions = _most_actions(problem)
     if n_actions > problem.max_steps:
         warnings.append(
             f"step_limit={problem.max_steps} can cut the training episodes short. "
@@ -148,6 +147,17 @@ def training_limits(problem: TaskAllocation) -> list[str]:
     if problem.is_plain and any(map(may_lack_slots, instances)):
         warnings.append("tasks may have to wait for a slot in training. Raise `slots` in the files, or leave it out.")
     return [warning for warning in warnings if warning]
+
+
+def longest_day(problem: TaskAllocation) -> int:
+    """Return the most decisions that an episode on a user's files can take under the plain rules; otherwise 0."""
+    return min(_most_actions(problem), problem.max_steps) if problem.is_plain else 0
+
+
+def _most_actions(problem: TaskAllocation) -> int:
+    """Return the most actions that any of the user's files can take; 0 without files."""
+    by_member = not problem.sends_teams
+    return max((max_actions(problem.params_of(each), each, by_member) for each in problem.file_instances), default=0)
 
 
 def _has_own_days(problem: TaskAllocation) -> bool:

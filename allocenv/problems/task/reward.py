@@ -8,6 +8,8 @@ has no delay: waiting costs something at once, because values decay and the rema
 time. If that loss came only at the horizon, an agent that discounts it would learn to wait for ever.
 """
 
+import math
+
 import numpy as np
 
 from allocenv.core import Outcome
@@ -16,6 +18,8 @@ from allocenv.jit import kernel
 from allocenv.problems.task.instance import TaskInstance
 from allocenv.problems.task.params import Params, travel_times
 from allocenv.problems.task.state import CLOSED, EPSILON, OPEN, State
+
+MAX_SAMPLED_TASKS = 500  # for the mean trip, which takes a table of all their pairs
 
 
 @kernel
@@ -46,7 +50,8 @@ def end_team_step(state: State, row: int, is_legal: bool, reward: float, out: Ou
 
 def service_time(params: Params, instance: TaskInstance) -> float:
     """Return how long a task typically occupies its bin: travel from another task, work, and the wait for a refill."""
-    travel = travel_times(params, instance.task_xy[:, None] - instance.task_xy)
+    places = instance.task_xy[:: math.ceil(instance.n_tasks / MAX_SAMPLED_TASKS)]
+    travel = travel_times(params, places[:, None] - places)
     return max(float(travel.mean() + instance.work.mean()) + params.refill_interval / 2, EPSILON)
 
 

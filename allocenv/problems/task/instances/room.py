@@ -64,12 +64,16 @@ def max_actions(params: Params, instance: TaskInstance, by_member: bool) -> int:
 
 
 def _dispatch_slowly(params: Params, instance: TaskInstance) -> tuple[Array, BoolArray]:
-    """Serve the tasks in their order, each by the entities that are free first, and after the longest possible trip.
+    """Serve the tasks in their order, each by the entities that are free first, wherever these are.
+
+    Every trip leads through the middle of all tasks. So a remote task makes two trips long, and leaves the rest alone.
 
     Returns:
         When each task is done, or inf if the fleet cannot cover it, and whether it earns more than it costs, both [Q].
     """
-    longest_trips = _longest_trips(instance)
+    middle = np.median(instance.task_xy, axis=0)
+    task_distances = distances(MANHATTAN, instance.task_xy - middle)
+    entity_distances = distances(MANHATTAN, instance.xy - middle)
 
     free_at = np.zeros(instance.n_entities)
     finish_times = np.full(instance.n_tasks, np.inf)
@@ -86,13 +90,15 @@ def _dispatch_slowly(params: Params, instance: TaskInstance) -> tuple[Array, Boo
         ability_before = ability.cumsum(axis=0) - ability
         team = candidates[((ability > 0) & (ability_before < need)).any(axis=1)]
 
+        trips = entity_distances[team] + task_distances[task]
         departure = max(instance.arrival[task], free_at[team].max())
-        finish_times[task] = departure + longest_trips[task] / params.speed + instance.work[task]
+        finish_times[task] = departure + trips.max() / params.speed + instance.work[task]
         free_at[team] = finish_times[task]
+        entity_distances[team] = task_distances[task]
 
         value = instance.value[task] * params.decay ** (finish_times[task] - instance.arrival[task])
         rates = (instance.rate[team] + instance.task_rate[task]) / 2
-        is_profitable[task] = value > (instance.cost[team] + rates * longest_trips[task]).sum()
+        is_profitable[task] = value > (instance.cost[team] + rates * trips).sum()
 
     return finish_times, is_profitable
 
