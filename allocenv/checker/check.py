@@ -12,6 +12,7 @@ from allocenv.checker.findings import ProblemError, fault, finding
 from allocenv.checker.future import N_CHECKED_INSTANCES
 from allocenv.checker.global_rng import temporary_global_rngs
 from allocenv.checker.leakage import describe_warning, own_rule_warnings
+from allocenv.checker.lengths import length_notes
 from allocenv.checker.notes import MIN_EPISODES, notes_on
 from allocenv.checker.one_episode import check_methods
 from allocenv.checker.play import Play
@@ -26,7 +27,7 @@ EPISODES_PER_DIRECT_CHECK = 50  # for every so many, the methods of an `EpisodeP
 
 
 #: The share of the time that each stage may take. Unless a problem is slow, only the episodes use theirs up.
-TIME_SHARES = {"methods": 0.15, "episodes": 0.3, "views": 0.2, "rules": 0.25, "features": 0.1}
+TIME_SHARES = {"methods": 0.15, "episodes": 0.25, "lengths": 0.05, "views": 0.2, "rules": 0.25, "features": 0.1}
 
 
 def check_problem(
@@ -65,6 +66,9 @@ def check_problem(
             notes = _check_class(problem, episodes)
         with stage("episodes"):
             notes += _check_episodes(problem, episodes, TIME_SHARES["episodes"] * seconds)
+        if isinstance(problem, EpisodeProblem):
+            with time_limit(TIME_SHARES["lengths"] * seconds):
+                notes += length_notes(problem)
         with stage("views") as views_limit:
             notes += _check_future(problem)
         with stage("rules") as rules_limit:

@@ -119,7 +119,7 @@ def describe_warning(name: str, warning: str) -> str:
         )
     return (
         f"{name} reads the future: it decides otherwise when only hidden data has changed. Let it read only what the "
-        f"view shows, or name it {ORACLE}{name}."
+        f"view shows to an agent, which leaves out `missing`, or name it {ORACLE}{name}."
     )
 
 

@@ -31,14 +31,14 @@ def check_methods(problem: EpisodeProblem, n_instances: int) -> list[str]:
         problem.reset_row(problem.allocate_state(1), 0, instance)  # checks the shapes of the features
         _check_rules(problem, instance)
 
-        endings = []
+        last_views = []
         for _ in range(EPISODES_PER_INSTANCE):
-            for step, view in enumerate(_play(problem, instance, rng)):
+            for view in _play(problem, instance, rng):
                 if not has_time():
                     return list(notes.values())
                 if not view.legal.any():
-                    endings.append((step, view))
-        notes |= _notes_on_endings(problem, endings)
+                    last_views.append(view)
+        notes |= _notes_on_endings(problem, last_views)
     return list(notes.values())
 
 
@@ -106,19 +106,13 @@ def _differences(problem: EpisodeProblem, first: bytes, second: bytes) -> list[s
     return [name for name, one, other in zip(packer.names, *values, strict=True) if not are_close(one, other)]
 
 
-def _notes_on_endings(problem: EpisodeProblem, endings: list[tuple[int, View]]) -> dict[str, str]:
-    """Return notes by subject, given the length and the last view of several episodes on one instance."""
-    lengths = [length for length, view in endings if not view.missing]
-    costs = [view.cost for _, view in endings if not view.missing]
-
+def _notes_on_endings(problem: EpisodeProblem, last_views: list[View]) -> dict[str, str]:
+    """Return notes by subject, given the last views of several episodes on one instance."""
     notes = {}
-    if not costs:
+    if all(view.missing for view in last_views):
         advice = "Agents must first learn to finish. If `legal` can rule out dead ends, let it"
         notes["dead ends"] = finding(problem, "view", "all random episodes on an instance are dead ends", advice)
-    if problem.maximises and all(view.cost > 0 for _, view in endings):
+    if problem.maximises and all(view.cost > 0 for view in last_views):
         advice = f"The cost is always minimised, so give minus the {problem.maximises}"
         notes["sign"] = finding(problem, "view", "`cost` is positive, although `maximises` is set", advice)
-    elif len(set(lengths)) > 1 and np.cov(lengths, costs)[0, 1] > 0 and not problem.maximises:
-        advice = "That is fine if the others only wait more. But if these leave work undone, count it in `missing`"
-        notes["early ends"] = finding(problem, "view", "episodes that end earlier cost less", advice)
     return notes

@@ -221,7 +221,7 @@ class EpisodeProblem(Problem[Episodes, Any]):
         """Return the cost of an episode that ends with this view, including the penalty of a dead end."""
         return float(view.cost) + (self.dead_end_penalty(int(view.missing)) if view.missing else 0.0)
 
-    def _random_episode(self, instance: Instance, rng: np.random.Generator) -> Iterator[tuple[Any, View]]:
+    def random_episode(self, instance: Instance, rng: np.random.Generator) -> Iterator[tuple[Any, View]]:
         """Yield each state of an episode of random decisions with its view. The next step may change both."""
         state = self.first_state(instance)
         for _ in range(self.max_steps + 1):
@@ -236,12 +236,12 @@ class EpisodeProblem(Problem[Episodes, Any]):
     def _random_costs(self) -> tuple[float, float]:
         """The most that the cost moves in a random episode, and in one of its steps."""
         rng = np.random.default_rng(PROBE_SEED)
-        episodes = (self._random_episode(self.sample_instance(rng), rng) for _ in range(N_PENALTY_EPISODES))
+        episodes = (self.random_episode(self.sample_instance(rng), rng) for _ in range(N_PENALTY_EPISODES))
         changes = [np.abs(np.diff([float(view.cost) for _, view in episode])) for episode in episodes]
         return float(max(map(np.sum, changes))), float(np.concatenate(changes).max())
 
     def expected_steps(self, instance: Instance, /) -> int:
-        return len(list(self._random_episode(instance, np.random.default_rng(PROBE_SEED)))) - 1
+        return len(list(self.random_episode(instance, np.random.default_rng(PROBE_SEED)))) - 1
 
     # Instances and sizes
 
@@ -308,7 +308,7 @@ class EpisodeProblem(Problem[Episodes, Any]):
 
     def _random_rooms(self, instance: Instance, rng: np.random.Generator) -> Iterator[Room]:
         """Yield what each step of a random episode needs."""
-        for state, view in self._random_episode(instance, rng):
+        for state, view in self.random_episode(instance, rng):
             n_items, n_places = view.legal.shape
             yield Room(n_items, n_places, len(self.packer.pack(state)))
 
