@@ -8,11 +8,11 @@ import pytest
 
 import allocenv
 from allocenv.cli.export import EXAMPLE_PROBLEMS
-from allocenv.examples import admission, inventory, lot_sizing, tardiness
+from allocenv.examples import admission, inventory, lot_sizing, servers, tardiness
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["tardiness", "admission", "lot_sizing", "inventory"])
+@pytest.mark.parametrize("name", ["tardiness", "admission", "lot_sizing", "inventory", "servers"])
 def test_an_exported_example_passes_the_check_without_a_note(name, succeeds, tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(tmp_path)
     out = succeeds("export", "example", name, "--out", f"my_{name}.py")
@@ -44,6 +44,21 @@ def test_a_lot_pays_its_setup_and_the_end_of_a_period_its_stocks_and_backlogs():
     problem.decide(plant, 0, 0)
     assert plant.stocks.tolist() == [-1, 5, 0, 10]
     assert plant.cost == 20 + 9 + 5 + 10
+
+
+@pytest.mark.parametrize(("place", "time_in_system"), [(servers.WAIT, 2 + (3 - 1)), (4, 2 + 20)])
+def test_a_job_may_wait_for_the_fast_server_or_take_a_slow_one(place, time_in_system):
+    problem = servers.Servers()
+    farm = problem.start((np.array([0.0, 1.0]), np.array([4.0, 2.0])))
+
+    problem.decide(farm, 0, 0)
+    problem.decide(farm, 0, place)
+    assert problem.view(farm).missing == (place == servers.WAIT)
+
+    if place == servers.WAIT:
+        problem.decide(farm, 0, 0)
+    assert not problem.view(farm).legal.any()
+    assert farm.time_in_system == pytest.approx(time_in_system)
 
 
 @pytest.mark.slow

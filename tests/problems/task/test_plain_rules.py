@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import tracemalloc
 
 import numpy as np
 import pytest
@@ -9,6 +10,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import allocenv
+from allocenv.agents.base import build_agent
+from allocenv.agents.config import RunConfig
+from allocenv.agents.training.preflight import dry_run
 from allocenv.core.batch import Batch
 from allocenv.core.solving.rollout import rollout
 from allocenv.heuristics import random_legal
@@ -100,6 +104,42 @@ def test_tasks_that_are_not_worth_a_team_do_not_use_up_the_slots():
 
 def test_a_quiet_day_has_far_fewer_slots_than_tasks():
     assert read_instance(write_day([{}], [{"arrival": 10 * index} for index in range(100)])).slots == 2
+
+
+def test_one_remote_task_does_not_give_every_task_a_slot():
+    tasks = [{"x": index % 3, "arrival": index, "work": 5} for index in range(300)]
+
+    near, far = (read_instance(write_day([{}] * 10, tasks + more)).slots for more in ([], [{"x": 60, "arrival": 100}]))
+
+    assert near <= far <= 1.5 * near < 50
+
+
+def test_a_fleet_that_starts_far_away_has_slots_for_the_tasks_that_arrive_meanwhile():
+    write_day([{"x": 200}], [{"arrival": 10 * index} for index in range(100)])
+
+    assert metrics()["queued"] == 0
+
+
+@pytest.mark.slow
+def test_a_reset_builds_no_table_of_all_pairs_of_tasks():
+    env = allocenv.make("task", source=write_busy_day(0, n_tasks=3000, slots=50))
+    env.reset(seed=0)  # compiles
+
+    tracemalloc.start()
+    env.reset(seed=0)
+    _, peak_bytes = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+
+    assert peak_bytes < 20e6
+
+
+def test_the_default_table_has_the_mean_response(succeeds):
+    write_day([{"x": 7.25}], [{}])
+
+    out = succeeds("evaluate", "task", "--instances", "days", "--against", "nearest,rate")
+
+    assert out.count(" 7.25") == 2
+    assert "The response is" in out
 
 
 def test_needs_do_not_shrink():
@@ -261,6 +301,17 @@ def test_fine_tuning_plays_whole_days(caplog):
 
     assert allocenv.load(run).config.make_problem().max_steps > 3 * 250
     assert "step_limit" not in caplog.text
+
+
+@pytest.mark.parametrize(("agent", "needed_steps"), [("two_stage", 4 * 121), ("maskable_ppo", 2 * 4 * 121)])
+@pytest.mark.parametrize("is_short", [True, False])
+def test_a_training_that_ends_before_a_day_does_says_how_many_steps_it_needs(agent, needed_steps, is_short, caplog):
+    overrides = {"source": write_busy_day(0), "train.n_envs": 4, "train.total_steps": needed_steps - is_short}
+    config = RunConfig.load(f"task/{agent}", overrides)
+
+    dry_run(config, config.make_problem(), is_resumed=False, build_agent_fn=build_agent)
+
+    assert (f"--steps {needed_steps}." in caplog.text) == ("evening" in caplog.text) == is_short
 
 
 # Teams

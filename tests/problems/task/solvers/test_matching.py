@@ -1,0 +1,172 @@
+"""Rolling-horizon matching: its assignment, where it is offered, and what it gains."""
+
+import itertools
+import json
+import math
+
+import numpy as np
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+import allocenv
+from allocenv.core.batch import Batch
+from allocenv.core.solving.rollout import rollout
+from allocenv.problems.registry import solvers_of
+from allocenv.problems.task.instance import build_instance
+from allocenv.problems.task.problem import TaskAllocation
+from allocenv.problems.task.solvers.matching import MatchingPolicy
+from allocenv.problems.task.state import OPEN
+from benchmarks.pages.scarce_fleet import delivery_day
+
+
+def plain_problem(instance, **params):
+    return TaskAllocation.on(instance, preset="plain", action="entity", **params)
+
+
+def play(instance, **params):
+    (episode,) = rollout(plain_problem(instance, **params), [instance], MatchingPolicy())
+    assert episode.valid
+    return episode
+
+
+def on_a_line(entity_xs, task_xs, **fields):
+    """Return an instance with one ability, in which each task is worth 10 and each entity is free of charge."""
+    n_entities, n_tasks = len(entity_xs), len(task_xs)
+    defaults = {
+        "cost": [0] * n_entities,
+        "ability": [[1]] * n_entities,
+        "value": [10] * n_tasks,
+        "need": [[1]] * n_tasks,
+    }
+    places = {"xy": np.outer(entity_xs, [1, 0]), "task_xy": np.outer(task_xs, [1, 0])}
+    return build_instance(**defaults | places | fields, slots=n_tasks)
+
+
+@pytest.mark.parametrize(("first_work", "response"), [(5, 4 + 1), (50, 19)])
+def test_a_task_waits_for_a_busy_entity_only_if_that_is_there_first(first_work, response):
+    instance = on_a_line([0, 20], [0, 1], work=[first_work, 1], arrival=[0, 1])
+
+    assert play(instance).metrics["response"] == response / 2
+
+
+def test_a_generalist_is_kept_for_the_task_that_only_it_can_do():
+    instance = on_a_line([0, 2], [0, 1], ability=[[1, 1], [1, 0]], need=[[1, 0], [0, 1]], work=20)
+
+    assert play(instance).actions[:2].tolist() == [[0, 1], [1, 0]]
+
+
+def test_a_valuable_task_goes_before_a_slightly_nearer_one():
+    instance = on_a_line([0], [1, -2], value=[1, 10], work=5)
+
+    assert play(instance, decay=0.9).actions[0].tolist() == [0, 1]
+
+
+@pytest.mark.parametrize(
+    ("fields", "params"), [({"cost": [11]}, {}), ({"owner": 0}, {}), ({}, {"horizon": 3.0})], ids=str
+)
+def test_no_entity_is_sent_at_a_loss_to_its_own_task_or_too_late(fields, params):
+    problem = plain_problem(instance := on_a_line([0], [3], **fields), **params)
+
+    assert play(instance, **params).actions.tolist() == [list(problem.noop_action)]
+
+
+def random_instance(rng):
+    n_entities, n_tasks = 3, 7
+    return build_instance(
+        cost=rng.uniform(0, 3, n_entities),
+        ability=[[2, 2], *rng.integers(0, 3, (n_entities - 1, 2))],
+        value=rng.uniform(1, 10, n_tasks),
+        need=np.array([[1, 0], [0, 2], [1, 1]])[rng.integers(3, size=n_tasks)],
+        slots=4,
+        xy=rng.uniform(0, 5, (n_entities, 2)),
+        rate=rng.uniform(0, 0.3, n_entities),
+        task_xy=rng.uniform(0, 5, (n_tasks, 2)),
+        task_rate=rng.uniform(0, 0.3, n_tasks),
+        work=rng.uniform(1, 8, n_tasks),
+        arrival=rng.uniform(0, 20, n_tasks),
+    )
+
+
+def best_pairs(instance, params, now, open_tasks, fleet):
+    """Try all assignments, given when and where each entity is free. Return the best one's (entity, task)."""
+
+    def rate(entity, task):
+        free_at, place = fleet[entity]
+        dx, dy = instance.task_xy[task] - place
+        finish = max(free_at, now) + (abs(dx) + abs(dy)) / params.speed + instance.work[task]
+        value = instance.value[task] * params.decay ** max(finish - instance.arrival[task] - params.grace, 0)
+        cost = instance.cost[entity] + (instance.rate[entity] + instance.task_rate[task]) / 2 * math.hypot(dx, dy)
+        is_allowed = all(instance.ability[entity] >= instance.need[task]) and finish <= params.horizon
+        return is_allowed * (value - cost) / (finish - now)
+
+    choices = itertools.permutations([*open_tasks, *[None] * len(fleet)], len(fleet))
+    plans = [[(entity, task) for entity, task in enumerate(tasks) if task is not None] for tasks in set(choices)]
+    plans = [plan for plan in plans if all(rate(*pair) > 0 for pair in plan)]
+    return max(plans, key=lambda plan: sum(rate(*pair) for pair in plan))
+
+
+@pytest.mark.slow
+@settings(max_examples=20)
+@given(seed=st.integers(0, 2**20))
+def test_each_round_sends_the_free_entities_of_the_best_of_all_assignments(seed):
+    instance = random_instance(np.random.default_rng(seed))
+    problem = plain_problem(instance, decay=0.95, grace=4.0, speed=1.5, horizon=35.0)
+    params = problem.params_of(instance)
+    batch = Batch(problem, 1)
+    batch.load([instance])
+    state, policy = batch.state.model, MatchingPolicy()
+    fleet = [(0.0, place) for place in instance.xy]
+
+    while not state.is_over[0]:
+        now = state.now[0]
+        pairs = best_pairs(instance, params, now, state.bin_task[0, state.phase[0] == OPEN].tolist(), fleet)
+        expected = [(entity, task) for entity, task in pairs if fleet[entity][0] <= now]
+
+        sent = []
+        while tuple(action := policy(batch)[0].tolist()) != problem.noop_action:
+            entity, task_bin = action
+            batch.step(np.array([action], np.int32))
+            task = state.bin_task[0, task_bin]
+            sent.append((entity, task))
+            fleet[entity] = (state.finish_time[0, task_bin], instance.task_xy[task])
+
+        assert sent == expected
+        batch.step(np.array([action], np.int32))
+
+
+def test_it_plays_each_row_of_a_batch_as_it_would_alone():
+    instances = [random_instance(np.random.default_rng(seed)) for seed in range(3)]
+    problem = TaskAllocation("plain", source=instances, action="entity", decay=0.95)
+
+    together = rollout(problem, instances, MatchingPolicy())
+
+    assert [episode.cost for episode in together] == [play(instance, decay=0.95).cost for instance in instances]
+
+
+@pytest.mark.parametrize("action", ["team", "member", "entity"])
+@pytest.mark.parametrize(
+    ("need", "is_offered"), [(1, True), (2, False), (3, True)], ids=["single", "team", "impossible"]
+)
+def test_it_is_offered_unless_a_task_takes_a_team(need, is_offered, action):
+    instance = on_a_line([0, 0], [0, 0], need=[[1], [need]])
+
+    assert ("matching" in solvers_of(TaskAllocation.on(instance, preset="plain", action=action))) == is_offered
+
+
+def test_elsewhere_it_is_refused_with_the_reason():
+    with pytest.raises(allocenv.UserError, match="matching works only on days in which one entity is enough"):
+        allocenv.evaluate("task", against="matching", limit=1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("problem", ["task", "task/members"])
+def test_it_competes_for_the_reference_and_beats_rate_with_a_scarce_fleet(problem, tmp_path):
+    file = tmp_path / "day.json"
+    file.write_text(json.dumps(delivery_day(np.random.default_rng(50))))
+
+    results = allocenv.evaluate(problem, against="heuristic", instances=file, progress=False, processes=1)
+
+    responses = {row.method: row.metrics["response"] for row in results.rows}
+    assert "matching" in results.rules
+    assert responses["matching"] < 0.7 * responses["rate"]
