@@ -196,6 +196,9 @@ def _planner_name(problem: Problem) -> str:
 def _unmet_requirements(problem: Problem, name: str) -> str:
     """Return the sentences that say which of the problem's parameters keep one of its solvers out."""
     requirements = spec_of(problem).solver_requirements.get(name, {})
+    if isinstance(requirements, str):
+        return f"{name} works only {requirements}. Leave it out."
+
     unmet = {param: value for param, value in requirements.items() if problem.value_in_effect(param) != value}
     interface = {param: value for param, value in unmet.items() if param in problem.interface_params}
     rules = {param: value for param, value in unmet.items() if param not in interface}
