@@ -72,10 +72,14 @@ $(DOCS_MARK): $(MARK)
 	$(INSTALL) -e '.[docs]'
 	touch $(DOCS_MARK)
 
-# The longest runs come first, so that no core waits at the end.
-DEMO_CONFIGS := $(patsubst %,docs/demo/%.toml,vm storage budget task task_maskable_ppo)
+# The default configs, as in the README. The longest problem comes first, so that no core waits at the end.
+DEMO_CONFIGS := task task/maskable_ppo vm storage budget
+DEMO_RUNS := out/demo/runs
 
-demo: $(COMPILER_MARK)  ## train briefly on all four problems, and compare the agents with the heuristics
+demo:  ## run the README's commands: train on all four problems, and compare the agents with the heuristics
+	@echo 'The demo installs allocenv and trains five agents from scratch. That takes five to ten minutes on two cores.'
+	@echo 'If you stop it, `make demo` goes on where it stopped. To start over, delete out/demo.'
+	@$(MAKE) --no-print-directory --silent $(COMPILER_MARK)
 	@$(MAKE) --no-print-directory --jobs=2 demo-commands demo-kernels
 
 # This uses the core that pip leaves idle. It may fail, since `train` compiles whatever is missing.
@@ -83,12 +87,12 @@ demo: $(COMPILER_MARK)  ## train briefly on all four problems, and compare the a
 demo-kernels:
 	-@exec $(BIN)/python -m docs.demo.compile_environments >$(VENV)/demo-kernels.log 2>&1
 
-# The validation results that `train` prints are hidden, since the demo ends with its test results.
+# Only `compare` prints its table. The progress of the other two commands goes to stderr, as do their errors.
 demo-commands: $(LIBRARY_MARK)
-	@rm -rf out/demo
-	@echo 'Training five agents from scratch, each for well under a minute of CPU time.'
-	$(BIN)/allocenv train $(DEMO_CONFIGS) --out out/demo/runs >/dev/null
-	@$(BIN)/python -m docs.demo.finish out/demo
+	$(BIN)/allocenv train $(DEMO_CONFIGS) --out $(DEMO_RUNS) >/dev/null
+	$(BIN)/allocenv evaluate $(DEMO_RUNS) >/dev/null
+	$(BIN)/allocenv compare $(DEMO_RUNS) --html out/demo/report.html
+	@echo 'For the learning curves, run `$(BIN)/tensorboard --logdir $(DEMO_RUNS)` and open http://localhost:6006/?smoothing=0'
 
 # The tests of the commands reach these too. Their own tests compile many more kernels, and run if ARGS covers them.
 DETAILS := $(addprefix tools/,vm storage missions) $(addprefix problems/,vm/readers vm/solvers storage/readers task/solvers budget/solvers)

@@ -1,6 +1,7 @@
-"""`make demo` trains the recommended configs on all four problems, only more briefly."""
+"""`make demo` runs the README's own commands, with the default configs."""
 
 import re
+import shlex
 import subprocess
 import sys
 from importlib.metadata import packages_distributions
@@ -8,43 +9,27 @@ from importlib.metadata import packages_distributions
 import pytest
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.files.runs import CheckpointInfo
-from allocenv.core.reporting.rows import Row
-from allocenv.evaluation.results import Results
-from docs.demo.finish import demo_overview
-from tests.support.paths import DOCS, ROOT
-
-FILES = sorted((DOCS / "demo").glob("*.toml"))
+from tests.support.paths import ROOT
 
 
-def test_our_agent_learns_all_four_problems_and_maskable_ppo_one():
-    runs = {(config.problem, config.agent) for config in map(RunConfig.load, FILES)}
-
-    assert runs >= {(problem, "two_stage") for problem in ("vm", "storage", "task", "budget")}
-    assert "maskable_ppo" in {agent for _, agent in runs}
-
-
-@pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)
-def test_a_config_has_the_hyperparameters_of_the_recommended_one(file):
-    config = RunConfig.load(file)
-    recommended = RunConfig.load(f"{config.problem}/{config.agent}")
-
-    assert config.agent_params == recommended.agent_params
-    assert config.train.learning_rate == recommended.train.learning_rate * (2 if config.problem == "storage" else 1)
-    assert config.train.n_envs == recommended.train.n_envs
-    assert config.train.n_eval_episodes is None  # or TensorBoard would name the charts after it, and not share them
-    assert config.train.total_steps < recommended.train.total_steps
+def allocenv_commands(text):
+    """Return the arguments of each `allocenv` command that begins a line, by the command's name."""
+    lines = re.findall(r"^(?:\S*/)?allocenv (\w+) (.*)", text, re.M)
+    return {name: shlex.split(arguments, comments=True) for name, arguments in lines}
 
 
-def test_the_last_table_names_an_agent_without_its_seed_and_step():
-    """With them, the name would be so long that the table had no room for the baselines."""
-    kinds = {"greedy": "naive", "rule": "heuristic", "two_stage": "pretrained", "ppo-seed0": "yours"}
-    costs = dict(zip(kinds, (4.0, 2.0, 1.0, 3.0), strict=True))
-    rows = [Row(method, "i0", 9.0, cost, 0.0, 1, True, 0.1, 0.1) for method, cost in costs.items()]
-    checkpoints = {"ppo-seed0": (CheckpointInfo(False, 2_560, 6_080, 6_000),)}
-    results = Results("vm", "test", "cost", rows, kinds, naive="greedy", rules=("rule",), checkpoints=checkpoints)
+@pytest.mark.skipif(sys.platform == "win32", reason="needs make")
+def test_the_demo_trains_what_the_readme_does_and_one_maskable_ppo_and_shortens_nothing():
+    demo = allocenv_commands(subprocess.check_output(["make", "--dry-run", "demo-commands"], cwd=ROOT, text=True))
+    readme = allocenv_commands((ROOT / "README.md").read_text("utf-8"))
+    *configs, option, runs, _ = demo["train"]
 
-    assert demo_overview([results]).rows == [["vm", "cost ↓", "ppo", "4.000", "2.000", "3.000", "1.000"]]
+    assert list(demo) == ["train", "evaluate", "compare"]
+    assert option == "--out"
+    assert set(readme["train"]) < set(configs)
+    assert [RunConfig.load(name).agent for name in configs if name not in readme["train"]] == ["maskable_ppo"]
+    assert demo["evaluate"] == [runs, ">/dev/null"]
+    assert demo["compare"][0] == runs
 
 
 @pytest.mark.slow
