@@ -15,7 +15,7 @@ from allocenv.evaluation.files.result_files import read_results
 from allocenv.problems.registry import REGISTRY
 from allocenv.problems.storage.instances.sources import find_trace
 from benchmarks.leaderboard import run as leaderboard
-from benchmarks.pages import knapsack_claim, online_agents, overviews, papers, readme_table, recorded_systems
+from benchmarks.pages import knapsack_claim, online_agents, overviews, readme_table, recorded_systems
 from benchmarks.pages.marks import ROOT, STORED, problem_pages, replace_table
 from benchmarks.pages.tables import stored_arguments, table_names, table_of
 from benchmarks.smollm import report as smollm
@@ -106,10 +106,11 @@ def test_the_example_on_the_page_of_a_problem_runs(problem):
     assert variables["env"].spec.id == f"allocenv/{REGISTRY[problem].env_name}"
 
 
-def test_the_front_page_names_every_environment():
-    names = {name for entry in REGISTRY.values() for name in entry.environments}
+def test_the_front_page_names_the_environment_of_each_main_problem_and_no_outdated_one():
+    current = {name for entry in REGISTRY.values() for name in entry.environments}
+    main = {entry.env_name for entry in REGISTRY.values() if entry.listed_under is None}
 
-    assert set(re.findall(r"[A-Z]\w+-v\d+", (ROOT / "README.md").read_text("utf-8"))) == names
+    assert main <= set(re.findall(r"[A-Z]\w+-v\d+", (ROOT / "README.md").read_text("utf-8"))) <= current
 
 
 def test_a_table_replaces_only_the_text_between_its_marks(tmp_path):
@@ -159,7 +160,7 @@ def test_the_table_of_the_online_agents_is_what_the_stored_figures_give():
 
 @pytest.mark.data
 @pytest.mark.slow
-@pytest.mark.parametrize("method", ["heat", "sibyl", "harmonia", "page_value"])
+@pytest.mark.parametrize("method", ["lru", "heat", "sibyl", "harmonia", "page_value"])
 def test_an_online_agent_has_its_stored_result_on_the_shortest_disk(method):
     figures = online_agents.stored_figures()
     index = figures["traces"].index("financial1")
@@ -174,9 +175,7 @@ def test_an_online_agent_has_its_stored_result_on_the_shortest_disk(method):
 
 
 def test_the_tables_of_the_readme_are_what_the_stored_figures_give():
-    tables = readme_table.tables() | {(ROOT / "README.md", "papers"): papers.table()}
-
-    for (page, name), table in tables.items():
+    for (page, name), table in readme_table.tables().items():
         assert f"<!-- {name}:start -->\n{table}<!-- {name}:end -->" in page.read_text("utf-8")
 
 
@@ -190,10 +189,13 @@ def test_the_readme_says_tie_only_where_the_data_shows_one(interval, text):
 
 @pytest.mark.data
 @pytest.mark.slow
-def test_the_task_agents_earn_their_stored_results():
-    stored = json.loads(papers.FIGURES_FILE.read_text("utf-8"))
+def test_the_task_agents_earn_what_their_page_says_on_the_published_instance():
+    agents = {name: name for name in ("task_preassign_sac", "task_preassign")}
+    results = allocenv.evaluate("task", agents, against="round_genetic", instances="published", mode="paper")
 
-    assert papers.measure_task_agents() == pytest.approx(stored, rel=0.05)
+    on_page = {"task_preassign_sac": 49.5, "task_preassign": 62.4, "round_genetic": 60.0}
+    assert all(f" {value}" in PROBLEM_PAGES for value in on_page.values())
+    assert results.to_pandas().objective[list(on_page)].to_dict() == pytest.approx(on_page, rel=0.05)
 
 
 def test_the_table_of_knapsack_rls_claim_is_what_the_stored_figures_give():

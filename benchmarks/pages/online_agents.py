@@ -51,11 +51,12 @@ SETTINGS = {
     "four": Setting("idle time, moves charged", "H,M,L_SSD,L", "open", "charged"),
 }
 
-METHODS = {name: POLICIES[name].make for name in ("slow_only", "cde", "sibyl", "harmonia", "heat", "page_value")} | {
+POLICY_NAMES = ("slow_only", "lru", "cde", "sibyl", "harmonia", "heat", "page_value")
+METHODS = {name: POLICIES[name].make for name in POLICY_NAMES} | {
     "harmonia untrained": lambda trace, system, seed: make_harmonia(trace, system, seed, {"gradient_steps": 0}),
     "page_value untrained": lambda trace, system, seed: make_page_value(trace, system, seed, {"learning_rate": 0.0}),
 }
-COLUMNS = ("cde", "sibyl", "harmonia", "harmonia untrained", "heat", "page_value", "page_value untrained")
+COLUMNS = ("lru", "cde", "sibyl", "harmonia", "harmonia untrained", "heat", "page_value", "page_value untrained")
 
 
 def system_for(setting: Setting, trace: Trace) -> System:

@@ -8,6 +8,7 @@ The runs have the default configs and fresh seeds. A run that is already in the 
 
 import argparse
 import json
+import re
 from pathlib import Path
 from statistics import fmean
 from typing import Any, NamedTuple
@@ -24,7 +25,6 @@ from allocenv.utils.code.provenance import provenance
 from allocenv.utils.files.io import write_atomically
 from benchmarks.leaderboard.cells import fresh_seeds
 from benchmarks.pages.marks import ROOT, STORED, replace_table
-from benchmarks.pages.recorded_systems import agents_difference
 
 README = ROOT / "README.md"
 RESULTS_PAGE = ROOT / "docs" / "results" / "README.md"
@@ -35,7 +35,7 @@ MAX_TIE = 0.01  # a difference is a tie only if its interval rules out this shar
 
 
 class ShownProblem(NamedTuple):
-    """A column of the tables."""
+    """How the tables name a problem and round its objective."""
 
     title: str
     objective: str
@@ -43,10 +43,10 @@ class ShownProblem(NamedTuple):
 
 
 PROBLEMS = {
-    "vm": ShownProblem("VM rescheduling", "fragment rate", 3),
-    "storage": ShownProblem("Hybrid storage", "relative latency", 2),
-    "task": ShownProblem("Task allocation", "net value", 1),
-    "budget": ShownProblem("Reasoning budget", "value per 100 rollouts", 2),
+    "vm": ShownProblem("VMs", "fragment rate", 3),
+    "storage": ShownProblem("storage", "relative latency", 2),
+    "task": ShownProblem("tasks", "net value", 1),
+    "budget": ShownProblem("budget", "value per 100 rollouts", 2),
 }
 
 
@@ -82,7 +82,6 @@ def tables() -> dict[tuple[Path, str], str]:
     stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))
     return {
         (README, "results"): _short_table(stored),
-        (README, "recorded"): _recorded_paragraph(),
         (RESULTS_PAGE, "defaults"): _long_table(stored),
     }
 
@@ -95,34 +94,18 @@ def difference_or_tie(difference: Interval, heuristic_cost: float) -> str:
 
 
 def _short_table(stored: dict[str, Any]) -> str:
-    headers = [""]
-    titles = ["naive baseline", "best heuristic", "SB3's MaskablePPO", "two-stage agent", "its lead over the heuristic"]
-    columns = [titles]
+    """Return a table with a row for each problem. A significant lead is bold, and any other difference has a word."""
+    rows = []
     for problem, shown in PROBLEMS.items():
         figures = stored[problem]
-        headers.append(f"{shown.title}: {shown.objective} {_label(figures).arrow}")
+        title = f"{shown.title}: {shown.objective} {_label(figures).arrow}"
 
         methods = (figures["naive"], figures["heuristic"], "maskable_ppo", "two_stage")
         means = [format_number(fmean(figures["objectives"][method]), shown.decimals) for method in methods]
-        columns.append([*means, difference_or_tie(*_difference(figures, "two_stage"))])
-    return f"{markdown_grid(headers, list(zip(*columns, strict=True)))}\n"
+        rows.append([title, *means, difference_or_tie(*_difference(figures, "two_stage"))])
 
-
-def _recorded_paragraph() -> str:
-    """Return the paragraph on how the pretrained agents do on the recorded systems."""
-    clusters, calls, disks, language_model = (
-        difference_or_tie(*agents_difference(name))
-        for name in ("google-chunks", "san-francisco", "hosting-placement", "smollm")
-    )
-    assert calls == "tie"
-    assert disks.endswith(NOT_SIGNIFICANT)
-
-    return (
-        f"**[Recorded systems](docs/results/recorded_systems.md).** Our pretrained agents are {clusters} than the best "
-        f"heuristic on Google's clusters, and tie on emergency calls. They are {language_model} in training a small "
-        "language model, for which the budget's objective is only a proxy. On three disks, too few to be sure, they "
-        f"are {disks.removesuffix(NOT_SIGNIFICANT)}; learning online catches up there, without a clear win.\n"
-    )
+    table = markdown_grid(["problem and objective", "naive", "heuristic", "SB3", "two-stage", "vs. heuristic"], rows)
+    return re.sub(r"(\S+%) (± \S+) better \|", r"**\1** \2 |", table) + "\n"
 
 
 def _long_table(stored: dict[str, Any]) -> str:

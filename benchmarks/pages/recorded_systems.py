@@ -18,7 +18,7 @@ from allocenv.core import Array
 from allocenv.core.reporting.decimals import decimals_for, format_number
 from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.score import ObjectiveLabel
-from allocenv.core.reporting.statistics import Interval, mean_interval
+from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.summary import best_rule, summarize, values_by_instance
 from allocenv.evaluation.tables.text import markdown_grid
@@ -103,19 +103,6 @@ def tables() -> dict[str, str]:
     stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))
     evaluated = {name: _table(evaluation, stored[name]) for name, evaluation in EVALUATIONS.items()}
     return evaluated | {"smollm-retry": smollm.retry_table(), "smollm": smollm.table()}
-
-
-def agents_difference(name: str) -> tuple[Interval, float]:
-    """Return the pretrained agent's cost minus the best heuristic's in one of the `tables`, and the latter."""
-    if name == "smollm":
-        comparison = smollm.Comparison(smollm.read_runs(smollm.STORED_RUNS), smollm.MAIN_RATE)
-        measure = smollm.ACCURACIES["final greedy"]
-        agent_costs, heuristic_costs = (-comparison.values(method, measure) for method in ("agent", smollm.REFERENCE))
-        return mean_interval(agent_costs - heuristic_costs), float(heuristic_costs.mean())
-
-    figures = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))[name]
-    methods = figures["methods"]
-    return Interval(*methods[kinds.PRETRAINED]["difference"]), float(np.mean(methods[figures["heuristic"]]["costs"]))
 
 
 def _table(evaluation: Evaluation, figures: dict[str, Any]) -> str:

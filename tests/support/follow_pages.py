@@ -35,7 +35,7 @@ def follow(page: Path, briefly: bool) -> None:
             continue
 
         for command in code.replace("\\\n", " ").splitlines():
-            if command in ("", INSTALL):
+            if shlex.join(shlex.split(command, comments=True)) in ("", INSTALL):
                 continue
 
             command = shortened(command) if briefly else command

@@ -1,0 +1,97 @@
+"""The figures and verdicts in the README's sentences are those of the stored results."""
+
+import json
+
+import numpy as np
+import pytest
+
+from allocenv.core.reporting.statistics import Interval, difference_interval
+from allocenv.evaluation.files.result_files import read_results
+from benchmarks.pages import knapsack_claim, online_agents, readme_table, recorded_systems
+from benchmarks.pages.marks import STORED
+from benchmarks.smollm import report as smollm
+from benchmarks.smollm.runs import MAIN_RATE, STORED_RUNS, read_runs
+
+README = readme_table.README.read_text("utf-8")
+
+
+def mean_objectives(name):
+    return read_results(STORED / name).to_pandas().objective
+
+
+def on_recorded_system(name):
+    """Return the pretrained agent's cost minus the best heuristic's, and the latter."""
+    figures = json.loads(recorded_systems.FIGURES_FILE.read_text("utf-8"))[name]
+    methods = figures["methods"]
+    return Interval(*methods["pretrained"]["difference"]), np.mean(methods[figures["heuristic"]]["costs"])
+
+
+def accuracies(measure, *methods):
+    """Return each method's accuracies on the language model, on the seeds that all of them have."""
+    comparison = smollm.Comparison(read_runs(STORED_RUNS), MAIN_RATE, methods)
+    return [comparison.values(method, smollm.ACCURACIES[measure]) for method in methods]
+
+
+def test_the_agent_leads_on_googles_clusters():
+    difference, heuristic = on_recorded_system("google-chunks")
+
+    assert difference.high < 0
+    assert f"lead the best heuristic by {-difference.mean / heuristic:.0%} on Google's" in README
+
+
+def test_the_agent_ties_on_emergency_calls():
+    assert readme_table.difference_or_tie(*on_recorded_system("san-francisco")) == "tie"
+
+
+def test_the_agent_trails_on_disks_but_not_significantly():
+    difference, heuristic = on_recorded_system("hosting-placement")
+
+    assert difference.low < 0
+    assert f"trail it by {difference.mean / heuristic:.0%} on disk traces" in README
+
+
+def test_the_default_budget_agent_trails_retry_on_the_language_model():
+    agent, retry = accuracies("final greedy", "agent", "retry")
+
+    assert f"the default budget agent trails it by {1 - agent.mean() / retry.mean():.0%}." in README
+
+
+def test_vmr2l_comes_within_a_percent_of_the_optimum():
+    rates = mean_objectives("vm-instances")
+
+    assert rates["vmr2l"] < 1.01 * rates["exact"]
+
+
+@pytest.mark.parametrize("agent", ["sibyl", "harmonia"])
+def test_neither_storage_paper_clearly_beats_the_caching_rule_in_its_own_setting(agent):
+    assert online_agents.ratio(agent, agent, "cde").high > 1
+
+
+@pytest.mark.parametrize("method", ["page_value", "page_value untrained", "heat"])
+@pytest.mark.parametrize("rule", ["cde", "lru"])
+def test_given_idle_time_our_methods_halve_the_latency_of_the_caching_rules(method, rule):
+    assert online_agents.ratio("harmonia", method, rule).mean == pytest.approx(0.5, abs=0.05)
+
+
+def test_the_task_paper_beats_the_genetic_algorithm_only_with_our_changes():
+    earned = mean_objectives("task-members")
+
+    assert earned["preassign_sac"] < earned["round_genetic"]
+    assert f"wins by {earned['preassign'] / earned['round_genetic'] - 1:.0%} after" in README
+
+
+def test_knapsack_rl_gets_more_useful_rollouts_but_no_higher_accuracy():
+    for figures in knapsack_claim.stored_figures().values():
+        knapsack_rl, usual = (np.mean(figures[method]["effective_gradients"]) for method in ("knapsack_rl", "equal_8"))
+        assert knapsack_rl > usual
+
+    knapsack_rl, usual = accuracies("mean greedy", "knapsack_rl", "equal_8")
+    assert knapsack_rl.mean() <= usual.mean()
+
+
+def test_retrying_gains_two_points_of_accuracy():
+    retry, equal_groups = accuracies("mean greedy", "retry", "equal_3")
+    points = difference_interval(100 * (retry - equal_groups))
+
+    assert points.low > 0
+    assert round(points.mean) == 2
