@@ -1,6 +1,5 @@
 """Measure and print the tables of storage's results that combine several systems or traces. They need the real data.
 
-python -m benchmarks.pages.storage_tables idle     # the pretrained agent for migration against the rule
 python -m benchmarks.pages.storage_tables devices  # two, three and four devices
 python -m benchmarks.pages.storage_tables pair     # the agents for placement and for migration together
 """
@@ -19,54 +18,10 @@ from allocenv.problems.storage.solvers.registry import replay_policy
 from allocenv.problems.storage.two_agents import TwoAgentEpisode
 from allocenv.utils.code.provenance import machine
 
-DEVICE_PAIRS = ("H,M", "H,L_SSD")
-IDLE_PARAMS = {"mode": "migration", "max_requests": 200_000, "assumed_interval_ms": 5.0}
-IDLE_TRACES = {
-    "real clock, 59 to 71% writes": ("cloudphysics", "financial1", "hplajw"),
-    "assumed clock, only reads": ("P2", "P3"),
-}
-IDLE_AGENT = "migration"
-IDLE_METHODS = ("slow_only", "no_prefetch", "random", IDLE_AGENT, "oracle_prefetch")
-
 SYSTEMS = {"H,L_SSD": "0.05", "H,M,L_SSD": "0.05,0.1", "H,M,L": "0.05,0.1", "H,M,L_SSD,L": "0.05,0.1,0.2"}
 PLACEMENT_SETS = {"synthetic": "test", "real": "real"}
 MIGRATION_SETS = {"synthetic": "test", "real": "real_migration"}
 N_PAIR_TRACES = 12
-
-
-def idle_costs(trace_name, devices, agent):
-    """Return the cost in µs of the rule and of each other method on one case."""
-    problem = Storage(source=trace_name, devices=devices, **IDLE_PARAMS)
-    ((_, window),) = problem.instance_set("test")
-
-    costs = {}
-    for name in ("heat", *IDLE_METHODS):
-        policy = agent.policy(problem) if name == IDLE_AGENT else replay_policy(name, problem)
-        costs[name] = rollout(problem, [window], policy)[0].metrics["cost_us"]
-    return costs
-
-
-def ratio_cells(cases):
-    """Return each method's cost over that of the rule, as a geometric mean over the cases."""
-    return [f"{geometric_mean(costs[name] / costs['heat'] for costs in cases):.2f}" for name in IDLE_METHODS]
-
-
-def idle_table():
-    agent = allocenv.load(f"storage_{IDLE_AGENT}")
-
-    rows = [["trace, devices", "heat µs", *IDLE_METHODS]]
-    for group, trace_names in IDLE_TRACES.items():
-        cases = {
-            f"{name} {devices}": idle_costs(name, devices, agent)
-            for name, devices in product(trace_names, DEVICE_PAIRS)
-        }
-        rows.append([f"**{group}**", "", *ratio_cells(cases.values())])
-        rows += [[label, f"{costs['heat']:.1f}", *ratio_cells([costs])] for label, costs in cases.items()]
-
-    return rows, (
-        "real traces; cost relative to `heat`, and for each group the geometric mean; no policy's own time to decide "
-        "is charged"
-    )
 
 
 def ratio_with_margin(windows, ratios):
@@ -143,7 +98,7 @@ def pair_table():
     )
 
 
-TABLES = {"idle": idle_table, "devices": devices_table, "pair": pair_table}
+TABLES = {"devices": devices_table, "pair": pair_table}
 
 
 def main():

@@ -30,8 +30,7 @@ class IndexWeights(NamedTuple):
     offset: float
 
 
-#: For `allocenv vote` and its curves, which have no price. They were tuned for accuracy on recorded samples, and
-#: `python -m benchmarks.sampling.voting_folds` tunes them again on other questions and models.
+#: For `allocenv vote` and its curves, which have no price. They were tuned for accuracy on recorded samples.
 VOTE_WEIGHTS = IndexWeights(upset=1.0, samples=0.45, length=0.17, offset=-3.0)
 #: For the environment's objective, with its price. They were fitted to synthetic samples alone.
 ENVIRONMENT_WEIGHTS = IndexWeights(upset=1.46, samples=0.84, length=0.4, offset=-1.54)
