@@ -4,6 +4,7 @@ The properties of the recommendation are in `tests/evaluation/test_recommendatio
 """
 
 import re
+import shlex
 import shutil
 from contextlib import contextmanager
 from dataclasses import replace
@@ -367,6 +368,22 @@ def test_renaming_an_agent_changes_no_figure_and_no_verdict(tmp_path):
     expected = {agent: outcome("mine", agent) for agent in ("missions_two_stage", untrained)}
     for name, agent in product(LOADED_NAMES, expected):
         assert outcome(name, agent) == expected[agent]
+
+
+@pytest.mark.slow
+def test_training_on_own_data_suggests_a_short_command_that_shows_no_other_runs(tmp_path, succeeds):
+    options = [f"--set={setting}" for setting in format_assignments(BRIEF | SHORT_EPISODES["missions"])]
+
+    def suggestion(name):
+        out = succeeds("train", "missions", "--input", write_input("missions", name), *options)
+        return shlex.split(out.rpartition("Next: allocenv ")[2])
+
+    with in_new_folder(tmp_path):
+        assert suggestion("days") == ["compare", "runs"]
+
+        command, folder = suggestion("others")
+        assert Path(folder).parent == Path("runs")
+        assert re.findall(r"instances? of (\w+)", succeeds(command, folder)) == ["others"]
 
 
 @pytest.mark.slow

@@ -14,7 +14,7 @@ from allocenv.utils.display.plotting import name_figure, to_pixels
 
 def draw_agent(validation: Validation, episode: PlayedEpisode, name: str, decisions: int) -> Array | None:
     """Return the picture of the first episode of a validation."""
-    title = f"The agent {name}, after {decisions:,} steps"
+    title = f"The agent {name}, after {decisions:,} decisions"
     with preserve_rng_state():
         return _draw(validation, validation.problem, episode, title)
 

@@ -80,16 +80,14 @@ def evaluate_episodes(
 
 
 def _compare_command(saved: Sequence[Path], problems_or_runs: Sequence[str]) -> str:
-    """Return the command for a report of the results. It names the runs too, which have the learning curves.
-
-    The results are named even if they lie among those runs, since `compare` might prefer a larger evaluation there.
-    """
+    """Return the command for a report of the results. It names the runs too, which have the learning curves."""
     from allocenv.agents.config.commands import program_words
     from allocenv.agents.files.runs import find_runs
     from allocenv.evaluation.inputs.from_runs import names_runs
+    from allocenv.evaluation.report.compare import paths_for_report
 
-    folders = [name for name in problems_or_runs if names_runs(name) and find_runs(Path(name))]
-    return command_line(*program_words(), "compare", *saved, *folders)
+    folders = [Path(name) for name in problems_or_runs if names_runs(name) and find_runs(Path(name))]
+    return command_line(*program_words(), "compare", *paths_for_report(saved, folders))
 
 
 def _has_invalid_results(results: "allocenv.Results") -> bool:

@@ -2,7 +2,6 @@
 
 from collections.abc import Collection, Mapping
 from dataclasses import fields
-from functools import partial
 from inspect import getdoc
 from typing import Any
 
@@ -15,10 +14,8 @@ from allocenv.agents.solvers.pretrained import pretrained_solvers
 from allocenv.cli.environment_page import environment_page, feature_lists
 from allocenv.core import Problem
 from allocenv.core.reporting.score import ObjectiveLabel
-from allocenv.core.solving.resampling import RESAMPLING
-from allocenv.core.solving.rollout import PolicySolver
-from allocenv.heuristics import GENERAL_DESCRIPTIONS, GENERAL_SOLVERS
-from allocenv.problems.registry import PROBLEMS, REGISTRY, built_in, scale_methods, solvers_of, spec_of
+from allocenv.problems.descriptions import baseline_descriptions
+from allocenv.problems.registry import PROBLEMS, REGISTRY, built_in, scale_methods, spec_of
 from allocenv.utils.display.console import report_console
 
 
@@ -110,33 +107,6 @@ def _describe_scale(heading: str, problem: Problem) -> str:
 
     rule = rules[0] if len(rules) == 1 else f"one of {', '.join(rules)}"
     return f"{objective}\n  The naive baseline is {naive}, and the best heuristic is {rule}."
-
-
-def baseline_descriptions(problem: Problem) -> dict[str, str]:
-    """Return what each baseline does. A user's heuristic or solver has the first line of its docstring."""
-    spec = spec_of(problem)
-    solvers = solvers_of(problem)
-
-    descriptions = {"random": GENERAL_DESCRIPTIONS["random"], **spec.solver_descriptions}
-    for name, solver in solvers.items():
-        if name in spec.rules:
-            descriptions.setdefault(name, _first_line(spec.rules[name]))
-        elif name == RESAMPLING:
-            descriptions.setdefault(
-                name, "a search that redoes the end of the heuristics' best plan (Bresina, AAAI 1996)"
-            )
-        else:
-            is_general = any(solver.solver is general.solver for general in GENERAL_SOLVERS.values())
-            descriptions.setdefault(name, GENERAL_DESCRIPTIONS[name] if is_general else _first_line(solver.solver))
-
-    if problem.fully_observable and any(solver.role != "none" for solver in solvers.values()):
-        descriptions["planner"] = "combines the heuristics and searches within the time limit"
-    return descriptions
-
-
-def _first_line(function: object) -> str:
-    """Return the beginning of the docstring of a user's function. That of a wrapper would say nothing about it."""
-    return "" if isinstance(function, partial | PolicySolver) else (getdoc(function) or "").partition("\n")[0]
 
 
 def _parameter_names(problem: Any) -> list[str]:

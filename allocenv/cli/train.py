@@ -123,7 +123,7 @@ def _print_next_step(result: "allocenv.TrainResult", out: Path) -> None:
     for name, of_problem in result.problems.items():
         folders = [run.folder for run in of_problem.runs]
         if name in result.evaluations and (saved := result.evaluations[name].folder):
-            commands.append(["compare", saved, saved.parents[1]])
+            commands.append(["compare", *_paths_of_evaluation(saved, out)])
         elif reason := of_problem.best.data.why_untestable:
             typer.echo(f"No verdict, since {reason}. Replace {OTHER_DATA} below with your test data.")
             commands.append(["evaluate", *_paths_of(folders, out), "--instances", OTHER_DATA])
@@ -138,6 +138,16 @@ def _print_next_step(result: "allocenv.TrainResult", out: Path) -> None:
 
     next_steps = "\nNext: ".join(command_line(*program_words(), *command) for command in commands)
     typer.echo(f"Saved in {common_folder([run.folder for run in runs])}. Next: {next_steps}")
+
+
+def _paths_of_evaluation(saved: Path, out: Path) -> list[Path]:
+    """Return the shortest way to name an evaluation and the runs beside it: `out`, unless that holds other runs too."""
+    from allocenv.agents.files.runs import find_runs  # `--help` stays fast
+    from allocenv.evaluation.report.compare import paths_for_report
+
+    problem_folder = saved.parents[1]
+    has_other_runs = set(find_runs(out)) != set(find_runs(problem_folder))
+    return paths_for_report([saved], [problem_folder if has_other_runs else out])
 
 
 def _paths_of(folders: list[Path], out: Path) -> list[Path]:

@@ -68,7 +68,7 @@ REGISTRY = {
         class_path="allocenv.problems.vm.problem:VMRescheduling",
         spec_path="allocenv.problems.vm.spec:SPEC",
         env_name="VMRescheduling-v5",
-        summary="Migrate a few VMs so that the free cores come in usable chunks.",
+        summary="Migrate a few VMs, by default so that free cores come in usable chunks.",
     ),
     "storage": BuiltInProblem(
         title="Hybrid storage",

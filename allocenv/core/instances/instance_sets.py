@@ -19,6 +19,7 @@ from allocenv.utils.hashing import fingerprint
 
 TEST = "test"  # held out: used for neither training, tuning nor the choice of a checkpoint
 VALIDATION = "validation"
+GIVEN_SET = "given"  # the set name for instances passed as objects
 
 # Training uses smaller seeds, so it never sees these instances.
 TEST_SEED = 500_000

@@ -9,7 +9,7 @@ from typing_extensions import Self
 
 from allocenv.agents.data.exposure import Exposure
 from allocenv.agents.files.runs import CheckpointInfo
-from allocenv.core.instances.instance_sets import TEST
+from allocenv.core.instances.instance_sets import GIVEN_SET, TEST
 from allocenv.core.instances.origin import GENERATED, SUPPLIED
 from allocenv.core.reporting.rows import Column, Row, methods_of
 from allocenv.core.reporting.score import ObjectiveLabel
@@ -52,6 +52,8 @@ class ResultData:
     more_data_hint: str = ""  # likewise
     searches: Mapping[str, str] = field(default_factory=dict)  # method -> the agent with which it searches
     has_more: bool = False  # whether a higher limit would give more instances
+    problem_description: str = ""  # the decision, in one sentence
+    descriptions: Mapping[str, str] = field(default_factory=dict)  # baseline -> what it does
 
     @property
     def name(self) -> str:
@@ -91,6 +93,8 @@ class ResultData:
     @property
     def subject(self) -> str:
         """The instance set or, if the test instances were drawn from a source such as the user's file, that source."""
+        if self.instances == GIVEN_SET:
+            return "your own"
         if "source" not in self.params:
             return self.instances
 

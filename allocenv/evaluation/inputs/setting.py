@@ -11,6 +11,7 @@ from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config import build_problem
 from allocenv.core import Instance, Problem
 from allocenv.core.instances.instance_sets import (
+    GIVEN_SET,
     SAMPLED_SETS,
     TEST,
     TEST_SEED,
@@ -53,8 +54,6 @@ from allocenv.utils.errors import UserError, one_line
 from allocenv.utils.files.folders import skipped_file_notes
 from allocenv.utils.notes import Note, Weight
 from allocenv.wrappers.conversion import as_problem
-
-GIVEN_SET = "given"  # the set name for instances passed as objects
 
 BUILT_IN_TEST_INSTANCES = 100  # the fewest for a verdict; with 20, a lead of 10% on `vm` is not significant
 

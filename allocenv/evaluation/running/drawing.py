@@ -117,8 +117,9 @@ def draw_pictures(runner: MethodRunner, results: Results) -> list[PictureFile]:
 def typical_rows(rows: Sequence[Row], method: str, baselines: Sequence[str | None]) -> list[Row]:
     """Return the method's row whose differences to the baselines are nearest to those of the means, and their rows.
 
-    So a picture agrees with the table, even if nothing happens on most instances. Invalid rows are left out, and so is
-    a baseline that has no valid row on the instances that remain.
+    So a picture agrees with the table, even if nothing happens on most instances. It never shows a loss to the first
+    baseline if the method is ahead of it on average, nor the reverse. Invalid rows are left out, and so is a baseline
+    that has no valid row on the instances that remain.
     """
     own_rows = [row for row in rows if row.method == method and row.legal]
     candidates = [[row] for row in own_rows]
@@ -132,7 +133,10 @@ def typical_rows(rows: Sequence[Row], method: str, baselines: Sequence[str | Non
 
     own_costs, *baseline_costs = np.transpose([[row.objective for row in candidate] for candidate in candidates])
     distances = sum((_distances_from_mean(own_costs, costs) for costs in baseline_costs), np.zeros(len(candidates)))
-    return candidates[distances.argmin()]
+
+    differences = own_costs - baseline_costs[0] if baseline_costs else np.zeros(len(candidates))
+    agreeing = np.flatnonzero(differences * differences.mean() >= 0)
+    return candidates[min(agreeing, key=lambda index: distances[index], default=0)]
 
 
 def moments_of(runner: MethodRunner, row: Row) -> Iterator[Moment]:

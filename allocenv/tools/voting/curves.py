@@ -18,6 +18,7 @@ from allocenv.evaluation.files.saving import PictureFile, chart_files
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.running.collecting import RowProgress, collect_rows
 from allocenv.evaluation.running.profiling import Usage
+from allocenv.problems.registry import REGISTRY
 from allocenv.problems.voting.evaluation.curves import (
     BUDGETS,
     METHODS,
@@ -107,6 +108,8 @@ def compare_methods(
         caption=CAPTION,
         notes=tuple(_caveats(recordings)),
         origin=ORIGINS.get(source, origin.SUPPLIED),
+        problem_description=REGISTRY["voting"].summary,
+        descriptions={name: METHODS[name].description for name in method_kinds},
     )
 
 

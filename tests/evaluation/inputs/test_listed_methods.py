@@ -9,8 +9,8 @@ import allocenv
 from allocenv.agents.config import RunConfig, configs_for_problem
 from allocenv.agents.config.overrides import parse_assignments
 from allocenv.agents.solvers.pretrained import pretrained_solvers
-from allocenv.cli.listing import baseline_descriptions
 from allocenv.evaluation.inputs.baselines import available_baselines, choose_baselines
+from allocenv.problems.descriptions import baseline_descriptions
 from allocenv.problems.registry import REGISTRY, spec_of
 from allocenv.utils.errors import ArgumentError
 from tests.support.training import SMALL_PARAMS

@@ -9,10 +9,11 @@ import numpy as np
 import pytest
 from matplotlib.figure import Figure
 
+import allocenv
 from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.evaluation import kinds
-from allocenv.evaluation.files.result_files import PICTURE
+from allocenv.evaluation.files.result_files import PICTURE, read_results
 from allocenv.evaluation.report.charts import CurveGroup, LearningCurve
 from allocenv.evaluation.report.html import SavedEvaluation, render_report
 from allocenv.evaluation.results import Results
@@ -113,6 +114,8 @@ def random_results(problem, seed):
         fingerprints={label: f"{index:016x}" for index, label in enumerate(labels)},
         provenance={"command": f"allocenv evaluate {problem}", "machine": "2 x something", "seed": 0},
         pictures={PICTURE: "The agent on i0."},
+        problem_description="Put <b>items</b> into bins.",
+        descriptions={"random <b>": "takes <b>any</b> action", "first_fit": "takes the first place", "exact": ""},
     )
 
 
@@ -177,6 +180,24 @@ def test_the_report_explains_the_kinds_that_it_shows(report):
 
     assert "Oracle: knows the future." in html
     assert kinds.DESCRIPTIONS[kinds.PUBLISHED] not in html
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("problem", "params", "sentences"),
+    [
+        ("budget", {"prompts": 16, "offered": 8}, ["Choose the prompts", "equal_8 (naive) gives every prompt a group"]),
+        ("task/members", {}, ["one member at a time.", "linear_cma (best heuristic) ranks the teams"]),
+    ],
+)
+def test_the_report_says_what_the_problem_and_each_baseline_is(problem, params, sentences, tmp_path):
+    allocenv.evaluate(problem, against="naive,heuristic,pretrained", limit=2, params=params, out=tmp_path)
+
+    html = render_report([SavedEvaluation(read_results(tmp_path), tmp_path)])
+    text = " ".join(re.sub(r"<details.*?</details>|<.*?>", " ", html, flags=re.S).split())
+
+    assert [sentence for sentence in sentences if sentence not in text] == []
+    assert "pretrained an agent that ships with allocenv." in text
 
 
 # The summary

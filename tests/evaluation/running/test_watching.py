@@ -102,6 +102,15 @@ def test_the_instance_is_typical_against_the_heuristic_too():
     assert typical_rows(rows, "agent", ["rule", "naive"])[0].instance in ("usual", "easy")
 
 
+@pytest.mark.parametrize("sign", [1, -1])
+def test_the_instance_never_reverses_the_verdict_on_the_heuristic(sign):
+    leads = {"nearest": -1, "far ahead": 20, "far behind": -12, "ahead": 9, "behind": -8}
+    rows = [row_of("agent", label, 100 - sign * lead) for label, lead in leads.items()]
+    rows += [row_of("rule", label, 100) for label in leads]
+
+    assert typical_rows(rows, "agent", ["rule"])[0].instance == "ahead"
+
+
 def test_a_baseline_without_a_valid_episode_is_left_out():
     rows = [row_of("agent", "a", 1), row_of("naive", "a", 0, legal=False)]
 

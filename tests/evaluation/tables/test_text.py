@@ -7,11 +7,12 @@ import numpy as np
 import pytest
 
 from allocenv.agents.files.runs import CheckpointInfo
+from allocenv.core.instances.instance_sets import GIVEN_SET
 from allocenv.core.reporting.rows import Column, Row
 from allocenv.evaluation.analysis.summary import PERCENT, choose_reference, summarize
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.latex import latex_table
-from allocenv.evaluation.tables.text import footnotes, markdown_table, print_table
+from allocenv.evaluation.tables.text import footnotes, markdown_table, print_table, table_title
 from allocenv.utils.display.console import printed_text
 from allocenv.utils.notes import Note, Weight
 
@@ -193,6 +194,13 @@ def test_every_method_is_compared_with_the_best_rule():
 
 def test_another_reference_leaves_the_scores_as_they_are():
     assert summaries_by_method(SCORED, "planner")["mine"].score == summaries_by_method(SCORED)["mine"].score
+
+
+def test_instances_that_were_passed_as_objects_are_described_in_words():
+    rows = [row("greedy", f"given-{index}", 0.4) for index in range(4)]
+    results = Results("vm", GIVEN_SET, "cost", rows, {"greedy": "naive"})
+
+    assert table_title(results) == "vm: cost ↓, on 4 instances of your own"
 
 
 @pytest.mark.parametrize(

@@ -275,7 +275,7 @@ DESCRIPTIONS = {
     "greedy": "always makes the move with the best immediate gain",
     "best_fit": "like greedy, but also prefers moves that leave almost nothing free, or almost a chunk",
     "fewest_first": "with objective=empty: empties the machines with the fewest VMs into those that stay",
-    "look_ahead": "also counts the gain of the moves that could follow",
+    "look_ahead": "makes the move with the best gain, counting that of the moves that could follow",
     "linear": "ranks the moves by a tuned weighted sum of the graph's features",
     "filter_score": "moves the VM that causes the most fragments (HA in VMR2L, EuroSys 2025)",
     "vector_packing": "repacks a few VMs at a time by best fit (alpha-VBPP in VMR2L, EuroSys 2025)",
