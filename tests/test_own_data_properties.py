@@ -381,9 +381,11 @@ def test_training_on_own_data_suggests_a_short_command_that_shows_no_other_runs(
     with in_new_folder(tmp_path):
         assert suggestion("days") == ["compare", "runs"]
 
+        shutil.copytree("runs", "unrelated")
+        shutil.move("unrelated", "runs")
         command, folder = suggestion("others")
-        assert Path(folder).parent == Path("runs")
-        assert re.findall(r"instances? of (\w+)", succeeds(command, folder)) == ["others"]
+        assert Path(folder) == Path("runs/missions")
+        assert "others" in succeeds(command, folder, "--details")
 
 
 @pytest.mark.slow
