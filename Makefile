@@ -22,7 +22,7 @@ PYTEST_OPTIONS := -q -n $(WORKERS) --dist loadgroup $(if $(TIMES),--times='$(TIM
 NOTEBOOK_OPTIONS := --nbmake --nbmake-timeout=900
 PYTEST = PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin" $(BIN)/python -m pytest $(PYTEST_OPTIONS)
 
-.PHONY: setup kubernetes server trl sphinx demo demo-commands demo-kernels test test-all lowest kernels check constraints bench readme notebooks docs clean
+.PHONY: setup kubernetes server trl sphinx demo demo-notice demo-commands demo-kernels test test-all lowest kernels check constraints bench readme notebooks docs clean
 .DEFAULT_GOAL := help
 
 help:  ## what there is
@@ -76,11 +76,12 @@ $(DOCS_MARK): $(MARK)
 DEMO_CONFIGS := task task/maskable_ppo vm storage budget
 DEMO_RUNS := out/demo/runs
 
-demo:  ## run the README's commands: train on all four problems, and compare the agents with the heuristics
+demo: demo-notice $(COMPILER_MARK)  ## run the README's commands: train on all four problems, and compare with the heuristics
+	@$(MAKE) --no-print-directory --jobs=2 demo-commands demo-kernels
+
+demo-notice:
 	@echo 'The demo installs allocenv and trains five agents from scratch. That takes five to ten minutes on two cores.'
 	@echo 'If you stop it, `make demo` goes on where it stopped. To start over, delete out/demo.'
-	@$(MAKE) --no-print-directory --silent $(COMPILER_MARK)
-	@$(MAKE) --no-print-directory --jobs=2 demo-commands demo-kernels
 
 # This uses the core that pip leaves idle. It may fail, since `train` compiles whatever is missing.
 # Without `exec`, it would outlive a make that is terminated.

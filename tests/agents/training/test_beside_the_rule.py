@@ -71,7 +71,7 @@ def test_the_rule_is_in_every_chart_of_behaviour_and_has_a_picture(name, monkeyp
     assert rule.Tags()["images"] == agent.Tags()["images"]
     assert [picture.step for picture in only_pictures(agent)] == [0, 64, 128]
     assert titles[0] == f"The best heuristic, {result.best.validation.heuristic}; synthetic data"
-    assert titles[-1] == f"The agent {result.best.config.name}, after 128 steps; synthetic data"
+    assert titles[-1] == f"The agent {result.best.config.name}, after 128 decisions; synthetic data"
 
 
 def test_an_agent_that_plays_as_the_rule_has_its_metrics_and_its_picture(monkeypatch):
