@@ -47,6 +47,6 @@ def test_the_page_runs_and_each_change_trains_another_agent(succeeds):
         else:
             succeeds(*arguments)
 
-    names = ["control", "normed", "imitating", "frugal", "counting", "*source=my_instances*"]
+    names = ["control", "normed", "imitating", "frugal", "counting", "two_stage-config=*"]
     assert len({learned_weights(name) for name in names}) == len(names)
     assert "attention.in_proj_weight" in allocenv.load("runs/vm/two_stage/attentive").weights

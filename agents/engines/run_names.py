@@ -14,7 +14,6 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.config.catalog import config_names
 from allocenv.agents.config.layers import COPY_OF, INHERIT, ConfigLayers, ConfigSource
 from allocenv.agents.config.overrides import PARAMS_PREFIX, TOP_LEVEL_KEYS, as_entries, dotted_keys
-from allocenv.agents.files.labels import HASH_DIGITS, HASH_KEY
 from allocenv.agents.training.run_dir import CHANGEABLE_KEYS
 from allocenv.problems.registry import split_form
 from allocenv.utils.files.paths import shortest_spelling
@@ -23,7 +22,9 @@ from allocenv.utils.hashing import checksum
 MAX_NAMED_SETTINGS = 3
 MAX_SETTINGS_LENGTH = 60
 MAX_VALUE_LENGTH = 40
+HASH_DIGITS = 12  # one chance in five million that any two of 10,000 commands collide
 
+HASH_KEY = "config"
 WIDEN = "widen"
 
 #: The folders above a run show its problem and agent. The rest does not change what a run learns.

@@ -13,14 +13,9 @@ Settings: TypeAlias = Mapping[str, str]
 
 MAX_SHOWN_SETTINGS = 3
 
-# The hash in a run's name; see `engines/run_names.py`. Among 10,000 commands, two share one with a chance of 2e-7.
-HASH_KEY = "config"
-HASH_DIGITS = 12
-
 #: These keys come first, since a change of one entails many others.
 _LEADING_KEYS = ("problem", "agent", "input", "init", "train.shards", "params.")
 _SETTINGS_IN_NAME = re.compile(r"-[\w.]+=.*?(?=-seed[0-9]|@|$)")
-_HASH_IN_NAME = re.compile(rf"-{HASH_KEY}=[0-9a-f]{{{HASH_DIGITS}}}")
 _REMARK = re.compile(r" \[.*\]$")
 
 
@@ -52,7 +47,7 @@ def with_differences(names: Sequence[str], settings: Sequence[Settings]) -> list
         namesakes = [other for other, each in zip(settings, families, strict=True) if each == family and other]
         keys = differing_keys(namesakes) if own else []
         if not keys:
-            labels.append(_HASH_IN_NAME.sub("", name))  # it tells a reader nothing
+            labels.append(name)
             continue
 
         shown_keys = keys if len(keys) <= MAX_SHOWN_SETTINGS else _telling_keys(keys, namesakes)

@@ -10,7 +10,7 @@ import pytest
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.layers import ConfigLayers
 from allocenv.agents.engines.run_names import name_after_command
-from allocenv.agents.files.labels import family_of, with_differences
+from allocenv.agents.files.labels import family_of
 from tests.support.own_inputs import write
 
 pytestmark = pytest.mark.usefixtures("cli")
@@ -94,9 +94,8 @@ def test_a_dictionary_is_part_of_the_command(inherit):
     assert name_of(config) == "run-learning_rate=0.1-seed0"
 
 
-def test_tables_leave_the_hash_out():
+def test_many_settings_become_a_hash():
     name = name_of(overrides=MANY_SETTINGS)
 
     assert re.fullmatch("two_stage-config=[0-9a-f]{12}-seed0", name)
     assert family_of(name) == "two_stage"
-    assert with_differences([name], [{}]) == ["two_stage-seed0"]

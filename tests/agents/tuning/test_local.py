@@ -165,6 +165,7 @@ def test_a_trial_with_an_invalid_config_fails_and_the_search_continues(tiny, fol
 
 
 @pytest.mark.slow
+@pytest.mark.filterwarnings("ignore::RuntimeWarning")  # of NumPy, about the overflows
 @pytest.mark.parametrize("agent", ["two_stage", "maskable_ppo"])
 def test_a_trial_that_diverges_is_listed_with_its_reason_and_the_search_goes_on(agent, tiny_file, succeeds):
     file = tiny_file(
