@@ -62,7 +62,7 @@ def test_with_a_reward_of_its_own_a_run_stands_for_its_last_checkpoint(problem, 
 
 
 def test_the_row_of_an_earlier_checkpoint_says_so():
-    run = run_with(settings={"train.total_steps": 64, "train.checkpoint_every": 32})
+    run = run_with(settings={"name": "mine", "train.total_steps": 64, "train.checkpoint_every": 32})
 
     earlier, last = (evaluate(run / "checkpoints" / name) for name in ("step-0000000032", "last"))
 

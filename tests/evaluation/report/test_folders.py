@@ -55,6 +55,7 @@ def test_compare_says_why_it_skips_an_evaluation_that_was_named(succeeds):
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("cli")
 def test_the_minutes_of_a_resumed_run_leave_out_its_pause(monkeypatch):
     train()
 
