@@ -107,7 +107,7 @@ def _plot_trials(trials: Sequence[Trial], keys: Sequence[str], label: ObjectiveL
 
 
 def _plot_key(axes: Axes, trials: Sequence[Trial], key: str, label: ObjectiveLabel) -> None:
-    is_numeric = all(isinstance(trial.values.get(key), int | float) for trial in trials)
+    is_numeric = all(isinstance(trial.values.get(key), int | float) for trial in trials if trial.objective is not None)
 
     for state, marker in _MARKERS.items():
         values = []
