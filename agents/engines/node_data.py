@@ -53,8 +53,8 @@ class DataCheck:
             elif os.fspath(Path(path)) in self.required_paths:
                 return f"no {os.path.abspath(path)}"
 
-        for name, checksums in self.datasets.items():
-            if has_data(name) and _dataset_checksums(name) != checksums:
+        for name, contents in self.datasets.items():
+            if has_data(name) and _dataset_checksums(name) != contents:
                 return f"another copy of {data_folder() / name}"
 
         for problem, content in zip(self.problems.open(), self.contents, strict=True):
