@@ -1,4 +1,4 @@
-"""Write the table of `task` on generated delivery days with a scarce fleet, where each order takes one courier.
+"""Measure and print the table of `task` on generated delivery days with a scarce fleet, where each order takes one courier.
 
 python -m benchmarks.pages.scarce_fleet
 """
@@ -14,9 +14,7 @@ import allocenv
 from allocenv.core.reporting.differences import format_difference
 from allocenv.evaluation.analysis.summary import summarize
 from allocenv.evaluation.tables.text import markdown_grid
-from benchmarks.pages.marks import ROOT, replace_table
 
-PAGE = ROOT / "docs" / "results" / "task.md"
 METHODS = ("matching", "pretrained", "rate", "nearest")
 N_DAYS = 12
 N_ORDERS = 600
@@ -54,8 +52,8 @@ def table() -> str:
 
     headers = ["method", "minutes until a courier is there ↓", "net value ↑", "vs. matching"]
     footer = f"`python -m benchmarks.pages.scarce_fleet`; {N_DAYS} synthetic days; ± is the 95% confidence interval."
-    return f"{markdown_grid(headers, rows)}\n\n{footer}\n"
+    return f"{markdown_grid(headers, rows)}\n\n{footer}"
 
 
 if __name__ == "__main__":
-    replace_table(PAGE, "scarce-fleet", table())
+    print(table())

@@ -85,7 +85,7 @@ def find_impossible_tasks(ability: IntArray, need: IntArray, owner: IntArray | L
 
 def needs_teams(instance: TaskInstance) -> bool:
     """Return whether there is a task that several entities can do together, but none alone."""
-    is_able = (instance.ability >= instance.need[:, None]).all(axis=2)  # [Q, M]
+    is_able = np.asarray((instance.ability >= instance.need[:, None]).all(axis=2))  # [Q, M]
     owned = np.flatnonzero(instance.owner != NO_OWNER)
     is_able[owned, instance.owner[owned]] = False
 
