@@ -1,7 +1,5 @@
 """Episodes that differ in length on one instance. Some wait or leave work undone, which `missing` should show."""
 
-from collections.abc import Sequence
-
 import numpy as np
 
 from allocenv.checker.findings import finding
@@ -12,20 +10,34 @@ from allocenv.core.problem.work import WorkTally
 
 N_INSTANCES = 4
 EPISODES_PER_INSTANCE = 6
-MANY_STEPS = 100  # on a shorter episode, a critic soon learns what the work that is left will cost
+MIN_CORRELATION = 0.3  # of length and cost; so few episodes often have a lower one by chance
+MANY_STEPS = 150  # on a shorter episode, a critic soon learns what the work that is left will cost
 ADVICE = "set `missing` to all the work that is left, including what has not arrived yet"
 
 
 def length_notes(problem: EpisodeProblem) -> list[str]:
     """Return a note if random episodes differ in length, although no `missing` counts the work."""
     rng = np.random.default_rng(0)
+    deviations = []  # of the lengths and the costs from their means on an instance, [2, episodes] each
+
     for _ in range(N_INSTANCES):
         tally = WorkTally()
         lengths, costs = _complete_episodes(problem, problem.sample_instance(rng), rng, tally)
         if tally.counts_down:
             return []
-        if note := _note(problem, lengths, costs):
-            return [note]
+        if len(set(lengths)) < 2:
+            continue
+
+        if np.mean(lengths) >= MANY_STEPS:
+            seen = f"one instance takes {min(lengths):,} to {max(lengths):,} decisions, and no `missing` counts down"
+            advice = f"If a decision can wait, {ADVICE}. Without that, PPO misjudges what a wait costs"
+            return [finding(problem, "view", seen, advice)]
+        if len(set(costs)) > 1:
+            deviations.append(np.array([lengths, costs]) - np.mean([lengths, costs], axis=1, keepdims=True))
+
+    if deviations and not problem.maximises and np.corrcoef(np.hstack(deviations))[0, 1] > MIN_CORRELATION:
+        advice = f"If these leave work undone, or if the others wait more, {ADVICE}"
+        return [finding(problem, "view", "episodes that end earlier cost less", advice)]
     return []
 
 
@@ -48,17 +60,3 @@ def _complete_episodes(
             lengths.append(len(missing) - 1)
             costs.append(float(view.cost))
     return lengths, costs
-
-
-def _note(problem: EpisodeProblem, lengths: Sequence[int], costs: Sequence[float]) -> str:
-    if len(set(lengths)) < 2:
-        return ""
-
-    if np.mean(lengths) >= MANY_STEPS:
-        seen = f"one instance takes {min(lengths):,} to {max(lengths):,} decisions, but `missing` does not count down"
-        advice = f"If a decision can wait, {ADVICE}. Without that, PPO misjudges what a wait costs"
-        return finding(problem, "view", seen, advice)
-    if np.cov(lengths, costs)[0, 1] > 0 and not problem.maximises:
-        advice = f"If these leave work undone, or if the others wait more, {ADVICE}"
-        return finding(problem, "view", "episodes that end earlier cost less", advice)
-    return ""

@@ -1,4 +1,4 @@
-"""Measure and print the table of `task` on generated delivery days with a scarce fleet, where each order takes one courier.
+"""Measure and print the table of `task` on generated delivery days with a scarce fleet of couriers.
 
 python -m benchmarks.pages.scarce_fleet
 """

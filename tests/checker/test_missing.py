@@ -13,14 +13,14 @@ from tests.support.desk import SERVE, WAIT, Jobs
 @pytest.mark.parametrize("counts", ["nothing", "flag", "queue"])
 @pytest.mark.parametrize("wait_cost", [2.0, -2.0])
 def test_a_problem_that_can_wait_is_asked_to_count_its_work(counts, wait_cost):
-    (note,) = length_notes(Jobs(n_jobs=80, counts=counts, wait_cost=wait_cost))
+    (note,) = length_notes(Jobs(n_jobs=120, counts=counts, wait_cost=wait_cost))
 
     assert "If a decision can wait, set `missing`" in note
 
 
-@pytest.mark.parametrize("changes", [{"counts": "work"}, {"counts": "nothing", "waits_from": 120}], ids=str)
+@pytest.mark.parametrize("changes", [{"counts": "work"}, {"counts": "nothing", "waits_from": 200}], ids=str)
 def test_there_is_no_note_if_the_work_is_counted_or_nothing_can_wait(changes):
-    assert length_notes(Jobs(n_jobs=120, **changes)) == []
+    assert length_notes(Jobs(n_jobs=200, **changes)) == []
 
 
 @pytest.mark.slow
