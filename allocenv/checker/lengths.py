@@ -33,7 +33,8 @@ def length_notes(problem: EpisodeProblem) -> list[str]:
             advice = f"If a decision can wait, {ADVICE}. Without that, PPO misjudges what a wait costs"
             return [finding(problem, "view", seen, advice)]
         if len(set(costs)) > 1:
-            deviations.append(np.array([lengths, costs]) - np.mean([lengths, costs], axis=1, keepdims=True))
+            episodes = np.array([lengths, costs])
+            deviations.append(episodes - episodes.mean(axis=1, keepdims=True))
 
     if deviations and not problem.maximises and np.corrcoef(np.hstack(deviations))[0, 1] > MIN_CORRELATION:
         advice = f"If these leave work undone, or if the others wait more, {ADVICE}"
