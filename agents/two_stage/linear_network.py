@@ -12,8 +12,8 @@ from torch import Tensor, nn
 
 from allocenv.agents.nn.layers import DEFAULT_WIDTH
 from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, Widths
-from allocenv.agents.two_stage.compiled.linear import with_rule
 from allocenv.agents.two_stage.decoding import Decodable
+from allocenv.agents.two_stage.linear_rule import with_rule
 
 DEFAULT_SCALE = 15.0  # from 5 to 25, the validation scores of three tasks were much the same
 

@@ -28,7 +28,7 @@ REFERENCES = ("equal_3", "untrained", "retry")
 #: The config, the overrides and the seed of each run.
 TRAININGS: dict[str, tuple[str, dict[str, Any], int]] = {
     **{f"two_stage, seed {seed}": (PROBLEM, {}, seed) for seed in SEEDS},
-    "without the reserve": (PROBLEM, {"params.reserve": 0.0}, SEEDS[0]),
+    **{f"without the reserve, seed {seed}": (PROBLEM, {"params.reserve": 0.0}, seed) for seed in (SEEDS[0], 1, 2)},
     "with the tree network": (PROBLEM, {"agent_params.network": "tree"}, SEEDS[0]),
     "cma_es": (f"{PROBLEM}/cma_es", {}, SEEDS[0]),
     "maskable_ppo": (f"{PROBLEM}/maskable_ppo", {}, SEEDS[0]),

@@ -51,6 +51,7 @@ def test_list_shows_four_problems_with_their_variants_indented(succeeds):
         "  task/members",
         "  missions",
         "budget",
+        "  budget/rounds",
         "  voting",
     ]
 

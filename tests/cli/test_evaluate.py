@@ -79,7 +79,7 @@ def test_storage_and_budget_take_the_common_options_of_evaluate(cli):
         (("vm", "--set", "n_pms=many"), "vm: params.n_pms: found 'many', expected a whole number"),
         (("vm", "--set", "params.n_pms=many"), "vm: params.n_pms: found 'many', expected a whole number"),
         (("runs/nowhere",), "runs/nowhere: expected a run, but there is no such folder"),
-        ((".",), ".: expected a problem (vm, storage, task, missions, budget, voting) or a run"),
+        ((".",), ".: expected a problem (vm, storage, task, missions, budget, budget/rounds, voting) or a run"),
         (("vm", "--set", "n_pms"), "key=value"),
         (("vm", "--set", "source=3"), "vm: params.source: found 3"),
         (("vm", "--set", "objective=cpu"), "Expected an objective such as"),

@@ -77,7 +77,8 @@ def test_that_holds_for_the_published_step_function_too():
 @pytest.mark.parametrize("name", REGISTRY)
 def test_a_solver_plays_with_the_parameters_that_its_refusal_names(name):
     for method, params in spec_of(allocenv.PROBLEMS[name]).solver_requirements.items():
-        if method != "tuned_heat":  # its requirement only shows the form of a value
+        # A sentence names no parameters, and the requirement of `tuned_heat` only shows the form of a value.
+        if not isinstance(params, str) and method != "tuned_heat":
             assert method not in refusals(name, dict(params))
 
 

@@ -62,8 +62,8 @@ class RolloutRounds(Problem[State, Instance]):
         sources: the most data sets or kinds of question from which the prompts come.
         updates: the length of the run.
         rollouts: those of each update, in both rounds together.
-        reserve: the share of an update's rollouts that an agent must leave for the second round. Without it, PPO
-            spends nearly all in the first. The baselines are not bound by it.
+        reserve: the share of an update's rollouts that an agent must leave for the second round. Without it, most
+            runs of PPO never learn to retry. The baselines are not bound by it.
         single_update: for training only. If given, an episode is one update with at most this many rollouts, after a
             random part of the run. Its reward is the gain in accuracy that can be expected once the second round is
             planned, relative to that of groups of 3, less a small price for each pass.
@@ -234,7 +234,7 @@ class RolloutRounds(Problem[State, Instance]):
     # Results
 
     def cost(self, state: State, row: int) -> float:
-        return 0.0 - state.gain.item(row)
+        return 0.0 - float(state.gain[row])
 
     def metrics(self, state: State, row: int) -> dict[str, float]:
         n_groups = max(int(state.learner.n_groups[row].sum()), 1)

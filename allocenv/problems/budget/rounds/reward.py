@@ -55,7 +55,7 @@ def relative_gain(learner: Learner, row: int, lessons: Array, n_rollouts: int, u
                 usual_gain += gain_per_lesson * expected_lesson(learner, row, prompt, 0, 0, 3)
 
     usual_gain *= n_rollouts / (3 * n_prompts)
-    return min(gain / (usual_gain + MIN_GAIN), MAX_RELATIVE_GAIN)
+    return float(min(gain / (usual_gain + MIN_GAIN), MAX_RELATIVE_GAIN))
 
 
 @kernel
