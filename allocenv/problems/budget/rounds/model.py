@@ -30,7 +30,7 @@ from allocenv.problems.budget.reward import MIN_GROUP
 from allocenv.problems.budget.rounds.instances import N_HELD_OUT, Instance
 from allocenv.problems.budget.rounds.learner import Learner, accuracy, count_correct, learn, reset_learner, study_group
 from allocenv.problems.budget.rounds.loader import Loader, begin_update, pass_turn, reset_loader, take_prompt
-from allocenv.problems.budget.rounds.reward import PASS_PRICE, expected_lesson, relative_gain
+from allocenv.problems.budget.rounds.reward import expected_lesson, relative_gain
 
 # The options: the sizes of a first round, two ways not to take a prompt, and the claims of a second round
 SIZES = (2, 3, 4, 8)
@@ -227,8 +227,6 @@ def step(params: Params, state: State, actions: IntArray, out: Outcome, lo: int,
 @kernel
 def act(params: Params, state: State, row: int, option: int) -> None:
     """Apply a legal option. If that completes the plan of a round, simulate the round."""
-    if state.is_single_update[row] and option == PASS:
-        state.gain[row] -= PASS_PRICE
     if not plan(state, row, option):
         return
 
@@ -385,7 +383,7 @@ def _end_single_update(params: Params, state: State, row: int) -> None:
         state.new_lessons[row, state.learner.source[row, prompt]] += lesson
 
     n_rollouts = state.alloc.capacity[row, ROLLOUTS, UPDATE]
-    state.gain[row] += relative_gain(state.learner, row, state.new_lessons[row], n_rollouts, params.n_rollouts)
+    state.gain[row] = relative_gain(state.learner, row, state.new_lessons[row], n_rollouts, params.n_rollouts)
     state.stage[row] = ENDED
 
 

@@ -66,7 +66,7 @@ class RolloutRounds(Problem[State, Instance]):
             runs of PPO never learn to retry. The baselines are not bound by it.
         single_update: for training only. If given, an episode is one update with at most this many rollouts, after a
             random part of the run. Its reward is the gain in accuracy that can be expected once the second round is
-            planned, relative to that of groups of 3, less a small price for each pass.
+            planned, relative to that of groups of 3.
 
     Source: retrying failed prompts is from DARS (arXiv 2508.13755), AR3PO (arXiv 2509.25808) and Reinforce-Ada
     (arXiv 2510.04996). See `learner.py` for the model.

@@ -3,9 +3,6 @@
 In a whole run, one decision in 15,000 makes too little difference for PPO to notice. So a training episode is one
 update, and its reward is the gain in accuracy that can be expected once the second round is planned. The luck of that
 round is averaged out, and the unit is what groups of 3 would be expected to gain.
-
-One update does not show that a hard source gets easier with training, or that the others wear out. So this gain
-overrates passing, and a pass has a small price. Without it, some runs learn to starve the hard sources.
 """
 
 from allocenv.core import Array
@@ -19,7 +16,6 @@ from allocenv.problems.budget.rounds.learner import (
     success_rate,
 )
 
-PASS_PRICE = 0.01  # in an update of 64 rollouts, a group gains about 0.04
 MAX_RELATIVE_GAIN = 5.0  # where groups of 3 gain next to nothing, the ratio is mostly noise
 MIN_GAIN = 1e-9
 
