@@ -42,10 +42,6 @@ def started(problem, instance):
     return batch
 
 
-def count_passes(run):
-    return sum(source.turns.count(False) for source in run.sources.values())
-
-
 def take_step(batch, expected, preferences, rng):
     """Compare what both show, and take one random decision in both. Return the outcome, and if the round is planned."""
     options = expected.legal_options()
@@ -96,11 +92,10 @@ def test_the_reward_of_a_single_update_agrees_with_the_reference(run, n_rollouts
     model.skip_to_single_update(problem.model_params._replace(n_updates=0), batch.state, 0, n_rollouts, seed=0)
 
     while True:
-        n_passes = count_passes(expected)
         outcome, is_planned = take_step(batch, expected, preferences, rng)
         if is_planned and expected.claims is not None:
             break
-        assert outcome.rewards[0] == pytest.approx(-0.01 * (count_passes(expected) - n_passes))
+        assert outcome.rewards[0] == 0
         if is_planned:
             expected.end_round()
 
