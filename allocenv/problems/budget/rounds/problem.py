@@ -86,7 +86,7 @@ class RolloutRounds(Problem[State, Instance]):
     sources: int = 6
     updates: int = 120
     rollouts: int = 192
-    reserve: float = 0.25
+    reserve: float = 1 / 3
     single_update: int | None = None
 
     def __post_init__(self) -> None:
