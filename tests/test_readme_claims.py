@@ -56,6 +56,14 @@ def test_the_default_budget_agent_trails_retry_on_the_language_model():
     assert f"the default budget agent trails it by {1 - agent.mean() / retry.mean():.0%}." in README
 
 
+def test_the_agent_of_rounds_is_between_equal_groups_and_retry_on_the_language_model():
+    agent, retry, equal_groups = accuracies("mean greedy", "rounds", "retry", "equal_3")
+    points = difference_interval(100 * (agent - equal_groups))
+
+    assert points.low > 0
+    assert f"trails it by {1 - agent.mean() / retry.mean():.0%}, and gains {points.mean:.1f} points" in README
+
+
 def test_vmr2l_comes_within_a_percent_of_the_optimum():
     rates = mean_objectives("vm-instances")
 

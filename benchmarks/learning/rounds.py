@@ -2,7 +2,7 @@
 
     python -m benchmarks.learning.rounds FOLDER
 
-The runs are kept in FOLDER, and finished ones are reused. Together, they take about half an hour on one core.
+The runs are kept in FOLDER, and finished ones are reused. Together, they take about twenty minutes on one core.
 """
 
 import argparse
@@ -20,7 +20,7 @@ from allocenv.core.reporting.statistics import difference_interval
 from allocenv.evaluation.tables.text import markdown_grid
 
 PROBLEM = "budget/rounds"
-SEEDS = (53366, 53367, 53368)  # counted up from 0xd076, the start of the hash of the commit that fixed the recipe
+SEEDS = (11226, 11227, 11228)  # counted up from 0x2bda, the start of the hash of the commit that fixed the recipe
 N_INSTANCES = 128
 BASELINES = ("tuned_retry", "retry", "equal_3", "equal_8", "random")
 REFERENCES = ("equal_3", "untrained", "retry")
@@ -28,7 +28,7 @@ REFERENCES = ("equal_3", "untrained", "retry")
 #: The config, the overrides and the seed of each run.
 TRAININGS: dict[str, tuple[str, dict[str, Any], int]] = {
     **{f"two_stage, seed {seed}": (PROBLEM, {}, seed) for seed in SEEDS},
-    **{f"without the reserve, seed {seed}": (PROBLEM, {"params.reserve": 0.0}, seed) for seed in (SEEDS[0], 1, 2)},
+    **{f"without the reserve, seed {seed}": (PROBLEM, {"params.reserve": 0.0}, seed) for seed in SEEDS},
     "with the tree network": (PROBLEM, {"agent_params.network": "tree"}, SEEDS[0]),
     "cma_es": (f"{PROBLEM}/cma_es", {}, SEEDS[0]),
     "maskable_ppo": (f"{PROBLEM}/maskable_ppo", {}, SEEDS[0]),
