@@ -111,7 +111,8 @@ class RolloutRounds(Problem[State, Instance]):
         for name, (minimum, maximum) in ranges.items():
             value = getattr(self, name)
             if value is not None and not minimum <= value <= maximum:
-                raise UserError(f"Expected {name} from {minimum} to {maximum}, got {value}.")
+                reason = " A first round may take a prompt for every two rollouts." if name == "prompts" else ""
+                raise UserError(f"Expected {name} from {minimum} to {maximum}, got {value}.{reason}")
 
     @cached_property
     def model_params(self) -> Params:

@@ -9,6 +9,7 @@ from allocenv.core import Array, FloatArray, Observation
 from allocenv.problems.budget import observation
 from allocenv.problems.budget.model import UPDATE
 from allocenv.problems.budget.problem import Budget
+from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
     from allocenv.agents.acting.agent import Agent
@@ -22,7 +23,11 @@ def load_agent(source: object) -> "Agent":
     from allocenv.agents.loading.load import load  # needs the full installation
 
     agent = load(source)
-    agent_priorities(agent, np.ones((1, len(observation.SLOT_FEATURES)), np.float32), n_chosen=1)
+    try:
+        agent_priorities(agent, np.ones((1, len(observation.SLOT_FEATURES)), np.float32), n_chosen=1)
+    except UserError as error:
+        advice = "Expected an agent of `budget` itself, or none for the rule retry, which beats that of `budget/rounds`"
+        raise UserError(f"{advice}. {error}") from None
     return agent
 
 

@@ -220,7 +220,9 @@ class Allocator:
             found = "other rows" if len(rows) == len(first_round) else len(rows)
             raise UserError(f"Expected rows: the {len(first_round)} that choose has returned, got {found}.")
 
-        return self._retry_rule.second_round(None if self._is_shuffling else self._success_rates(rows, rewards))
+        retried = self._retry_rule.second_round(None if self._is_shuffling else self._success_rates(rows, rewards))
+        self._diagnosis.expect_rounds(rows, retried)
+        return retried
 
     def observe(self, rows: ArrayLike, rewards: ArrayLike, tokens: ArrayLike | None = None) -> None:
         """Learn from T rollouts, in any order. Those of one row form a group. The state is unchanged on error.
@@ -247,6 +249,7 @@ class Allocator:
         if len(rows) == 0:
             return
 
+        self._diagnosis.check_rounds(rows)
         group_rows, group_of, sizes = np.unique(rows, return_inverse=True, return_counts=True)
         prompts = self._first_row[group_rows]
         groups = summarise_groups(rewards, group_of, len(prompts))

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, BoolArray
+from allocenv.core import Array, BoolArray, LongArray
 
 MIN_STREAK = 256  # consecutive groups; a few batches may look wrong by chance
 MIN_UNOBSERVED_BATCHES = 10  # a trainer may ask for a few batches before it has any rewards
@@ -14,6 +14,10 @@ RECENT_ROLLOUTS = 0.5  # a single rollout is discounted to less than this after 
 NEVER_OBSERVED = (
     f"The allocator has chosen {MIN_UNOBSERVED_BATCHES} batches, but observe has never been called, so it cannot learn "
     "from the rewards. Call observe(rows, rewards) with all rollouts of each step."
+)
+ONE_ROUND = (
+    "observe got only one of the step's two rounds, so it sees only a part of each retried group. Join the rows of "
+    "choose and retry, and likewise their rewards, and report them in one call."
 )
 SINGLE_ROLLOUTS = (
     "Every group of this batch has a single rollout, which gives no gradient, so prompts are chosen at random until "
@@ -31,8 +35,8 @@ ALL_SOLVED = (
 )
 NONE_SOLVED = (
     f"The last {MIN_STREAK} groups appear to have no right answer, so they give no gradient. Check that the token "
-    "limit does not cut the answers off, and that the reward function finds them. If both are in order, these "
-    "prompts are too hard for the model."
+    "limit does not cut the answers off, and that the reward function finds and scores them. If both are in "
+    "order, these prompts are too hard for the model."
 )
 
 
@@ -66,6 +70,7 @@ class Diagnosis:
 
     def __init__(self) -> None:
         self._n_unobserved_batches = 0
+        self._rounds: tuple[LongArray, ...] = ()  # the sorted rows of a step's two rounds, until they are observed
         self._noisy_streak = 0
         self._no_correct = MissingOutcome()
         self._no_wrong = MissingOutcome()
@@ -76,6 +81,16 @@ class Diagnosis:
         self._n_unobserved_batches += 1
         if self._n_unobserved_batches == MIN_UNOBSERVED_BATCHES:
             warnings.warn(NEVER_OBSERVED, stacklevel=3)
+
+    def expect_rounds(self, first_rows: LongArray, second_rows: LongArray) -> None:
+        """Note the rollouts of a step that has two rounds."""
+        self._rounds = (np.sort(first_rows), np.sort(second_rows))
+
+    def check_rounds(self, rows: LongArray) -> None:
+        """Warn if the observed rollouts are exactly one of the expected rounds."""
+        if any(np.array_equal(np.sort(rows), one_round) for one_round in self._rounds):
+            self._warn_once(ONE_ROUND)
+        self._rounds = ()
 
     def check(self, batch: OutcomeCounts, earlier: OutcomeCounts, is_noisy: bool, has_only_singles: bool) -> None:
         """Look at the rollouts of a batch's groups, and at the discounted earlier ones of their prompts."""
@@ -90,6 +105,9 @@ class Diagnosis:
             messages.append(SINGLE_ROLLOUTS)
 
         for message in messages:
-            if message not in self._given_warnings:
-                self._given_warnings.add(message)
-                warnings.warn(message, stacklevel=3)
+            self._warn_once(message)
+
+    def _warn_once(self, message: str) -> None:
+        if message not in self._given_warnings:
+            self._given_warnings.add(message)
+            warnings.warn(message, stacklevel=4)

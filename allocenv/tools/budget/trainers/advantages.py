@@ -35,13 +35,17 @@ def group_advantages(
         epsilon: a small constant added to the standard deviation to avoid division by zero.
 
     Raises:
-        UserError: `scale` is unknown.
+        UserError: `scale` is unknown, or the lengths differ.
     """
     if scale not in SCALINGS:
         raise UserError(f"Expected scale (TRL's scale_rewards) to be one of {', '.join(SCALINGS)}, got {scale!r}.")
 
     rewards = np.asarray(rewards, dtype=np.float64)
-    prompts, groups = np.unique(np.asarray(rows), return_inverse=True)
+    rows = np.asarray(rows)
+    if rewards.shape != rows.shape:
+        raise UserError(f"Expected a reward for each of the {rows.size} rows, got {rewards.size}.")
+
+    prompts, groups = np.unique(rows, return_inverse=True)
     is_scored = ~np.isnan(rewards)
 
     def sum_by_group(values: Array) -> Array:

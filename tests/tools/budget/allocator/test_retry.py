@@ -202,6 +202,23 @@ def test_a_loop_that_never_observes_gets_one_warning_if_the_rule_needs_the_rewar
     assert all("observe has never been called" in str(warning.message) for warning in recwarn)
 
 
+@pytest.mark.parametrize("observed_round", [0, 1])
+def test_a_loop_that_observes_only_one_round_gets_one_warning(observed_round, recwarn):
+    allocator = Allocator(600)
+    for _ in range(3):
+        first_rows = allocator.choose(8)
+        rows = (first_rows, allocator.retry(first_rows, first_rows % 2))[observed_round]
+        allocator.observe(rows, rows % 2)
+
+    assert [warning.filename for warning in recwarn] == [__file__]
+    assert "only one of the step's two rounds" in str(recwarn[0].message)
+
+
+def test_the_agent_of_rounds_is_refused_with_advice():
+    with pytest.raises(UserError, match="or none for the rule retry"):
+        Allocator(600, agent="budget_rounds")
+
+
 def test_with_a_noisy_reward_model_it_warns_and_gives_equal_groups():
     rng = np.random.default_rng(1)
     allocator = Allocator(600, rule="retry", group_size=4)

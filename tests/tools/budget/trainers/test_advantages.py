@@ -34,6 +34,11 @@ def test_an_unknown_scale_is_rejected():
         group_advantages(np.ones(1), np.zeros(1, int), "some")
 
 
+def test_each_row_needs_a_reward():
+    with pytest.raises(ValueError, match="each of the 3 rows, got 2"):
+        group_advantages([1, 0], [1, 1, 1])
+
+
 def test_weighted_rewards_leave_out_what_no_function_scored():
     result = weighted_rewards(np.array([[1.0, NAN], [NAN, NAN], [0.5, 2.0]]), np.array([1.0, 0.5]))
     assert result.tolist() == pytest.approx([1.0, NAN, 1.5], nan_ok=True)
