@@ -39,12 +39,19 @@ def baseline_descriptions(problem: Problem) -> dict[str, str]:
                 name, "a search that redoes the end of the heuristics' best plan (Bresina, AAAI 1996)"
             )
         else:
-            is_general = any(solver.solver is general.solver for general in GENERAL_SOLVERS.values())
-            descriptions.setdefault(name, GENERAL_DESCRIPTIONS[name] if is_general else _first_line(solver.solver))
+            descriptions.setdefault(name, _describe_solver(solver.solver))
 
     if problem.fully_observable and any(solver.role != "none" for solver in solvers.values()):
         descriptions["planner"] = "combines the heuristics and searches within the time limit"
     return descriptions
+
+
+def _describe_solver(solver: object) -> str:
+    """Return what a solver does. A problem may offer a general one under a name of its own."""
+    for name, general in GENERAL_SOLVERS.items():
+        if solver is general.solver:
+            return GENERAL_DESCRIPTIONS[name]
+    return _first_line(solver)
 
 
 def _first_line(code: object) -> str:

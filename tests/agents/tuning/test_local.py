@@ -188,9 +188,10 @@ def test_a_bug_ends_the_search_with_its_traceback(config, folder, monkeypatch):
 
 
 def test_an_interrupted_search_lists_its_trial_as_stopped(tiny_file, cli, monkeypatch):
-    monkeypatch.setattr(
-        "allocenv.agents.tuning.local.train", lambda *args, **kwargs: signal.raise_signal(signal.SIGINT)
-    )
+    def press_ctrl_c(*args, **kwargs):
+        raise KeyboardInterrupt  # not by a signal, which a shell's background jobs ignore
+
+    monkeypatch.setattr("allocenv.agents.tuning.local.train", press_ctrl_c)
 
     status, out, _ = cli("tune", tiny_file("ppo", SEARCH_TOML), "--trials", 2)
 
