@@ -2,7 +2,7 @@
 
     python -m benchmarks.learning.rounds FOLDER
 
-The runs are kept in FOLDER, and finished ones are reused. Together, they take about twenty minutes on one core.
+The runs are kept in FOLDER, and finished ones are reused. Together, they take about half an hour on one core.
 """
 
 import argparse
@@ -36,7 +36,7 @@ TRAININGS: dict[str, tuple[str, dict[str, Any], int]] = {
 
 
 def untrained() -> TrainedAgent:
-    """Return the linear network with its first weights, which are zeros. It gives groups of 2."""
+    """Return the linear network with its first weights, which are zeros. With the reserve, it gives groups of 3."""
     config = RunConfig.load(PROBLEM)
     return TrainedAgent(config, build_for_acting(config, config.make_problem()).weights(), "untrained")
 

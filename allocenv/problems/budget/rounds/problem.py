@@ -62,8 +62,8 @@ class RolloutRounds(Problem[State, Instance]):
         sources: the most data sets or kinds of question from which the prompts come.
         updates: the length of the run.
         rollouts: those of each update, in both rounds together.
-        reserve: the share of an update's rollouts that an agent must leave for the second round. Without it, most
-            runs of PPO never learn to retry. The baselines are not bound by it.
+        reserve: the share of an update's rollouts that an agent must leave for the second round. Without it, PPO
+            fails with some seeds. The baselines are not bound by it.
         single_update: for training only. If given, an episode is one update with at most this many rollouts, after a
             random part of the run. Its reward is the gain in accuracy that can be expected once the second round is
             planned, relative to that of groups of 3.
