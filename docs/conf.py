@@ -23,12 +23,12 @@ include_patterns = [
     "CHANGELOG.md",
     "CONTRIBUTING.md",
     "SECURITY.md",
-    "allocenv/problems/*/README.md",
+    "allocenv/problems/**/README.md",
     "benchmarks/README.md",
     "docs/*.md",
     "docs/*/*.md",
     "notebooks/*.ipynb",
-    f"{GENERATED}/*.md",
+    f"{GENERATED}/**.md",
 ]
 nb_execution_mode = "off"
 myst_heading_anchors = 3
