@@ -83,8 +83,8 @@ class Diagnosis:
             warnings.warn(NEVER_OBSERVED, stacklevel=3)
 
     def expect_rounds(self, first_rows: LongArray, second_rows: LongArray) -> None:
-        """Note the rollouts of a step that has two rounds."""
-        self._rounds = (np.sort(first_rows), np.sort(second_rows))
+        """Note the rollouts of a step. If its second round is empty, the first is the whole step."""
+        self._rounds = (np.sort(first_rows), np.sort(second_rows)) if len(second_rows) else ()
 
     def check_rounds(self, rows: LongArray) -> None:
         """Warn if the observed rollouts are exactly one of the expected rounds."""
