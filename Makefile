@@ -112,7 +112,7 @@ lowest:  ## the fast tests and a short run on every problem, with the oldest Pyt
 	$(LOWEST)/bin/python tests/support/train_every_problem.py
 
 kernels: setup  ## the dynamics tests with bounds checks
-	NUMBA_BOUNDSCHECK=1 $(BIN)/python -m pytest -q tests/core/test_resource_state.py tests/problems/*/test_dynamics.py
+	NUMBA_BOUNDSCHECK=1 $(BIN)/python -m pytest -q tests/core/test_resource_state.py tests/problems/*/test_dynamics.py tests/problems/*/*/test_dynamics.py
 
 check: setup  ## ruff, mypy, import contracts
 	$(BIN)/ruff check .
