@@ -14,7 +14,7 @@ from allocenv.core.solving.solver import BatchSolver, Solution, Solver, SolverOp
 
 def episode_solver(agent: Agent) -> Solver:
     """Return the solver that plays one episode with the agent's most likely actions, as `predict` chooses them."""
-    return _SingleThreaded(PolicySolver(lambda problem, rng: agent.policy(problem), agent.name))
+    return _EpisodeSolver(lambda problem, rng: agent.policy(problem), agent.name)
 
 
 def gains_from_batches(agent: Agent, problem: Problem) -> bool:
@@ -74,6 +74,14 @@ def planning_solver(agent: Agent, problem: Problem) -> Solver:
     if problem.fully_observable and isinstance(policy, TwoStagePolicy):
         return _SingleThreaded(TwoStageSolver(policy.network, trajectories=1, name=agent.name))
     return episode_solver(agent)
+
+
+class _EpisodeSolver(PolicySolver):
+    """Runs torch on one thread. As it is still a `PolicySolver`, an evaluation need not replay a compiled episode."""
+
+    def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
+        with one_thread():
+            return super().__call__(problem, instance, options)
 
 
 class _SingleThreaded(NamedTuple):

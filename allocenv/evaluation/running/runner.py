@@ -220,7 +220,7 @@ def evaluate_method(
         out_of_time = math.isfinite(options.seconds) and ran_out_of(options.seconds) and not solution.proven
 
     # Any other solver may have changed the plan since it was played, or may have played it on another instance.
-    played = solution.played if type(solver) is PolicySolver else None
+    played = solution.played if isinstance(solver, PolicySolver) and is_library_code(solver) else None
     row = _row(problem, label, name, solution, played or replay(problem, instance, _plan(solution)), usage)
     if failure:
         row = replace(row, legal=False, refused=failure, traceback=bug_traceback)
