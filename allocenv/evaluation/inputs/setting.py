@@ -192,6 +192,7 @@ def _resolve_request(problem: str | Problem, params: Mapping[str, Any], instance
     if stored_set := _stored_set(name, problem_class):
         set_params = _stored_params(stored_set, problem_class)
         own_params = {key: value for key, value in params.items() if (key, value) not in set_params.items()}
+        validate_generator_params(problem_class, instances, own_params)
         return _Request(problem, problem_class, params, own_params, instances, name, set_params, stored_set)
 
     if _is_source(instances, problem_class):

@@ -110,3 +110,11 @@ def test_a_plan_of_the_tuned_rule_replays_to_its_objective():
     plan = solvers_for(SMALL)["tuned_retry"].solver(SMALL, instance, SolverOptions(1.0, np.random.default_rng(0)))
 
     assert replay(SMALL, instance, plan.actions).costs[[0, -1]].tolist() == plan.played.costs.tolist()
+
+
+def test_a_parameter_of_the_generator_is_refused_with_a_stored_set(succeeds, fails):
+    succeeds("data", "generate", "budget/rounds", "--out", "stored")
+
+    assert "sources has no effect on" in fails(
+        "evaluate", "budget/rounds", "--instances", "stored", "--set", "sources=1", "--limit", 1
+    )
