@@ -63,7 +63,7 @@ def train(
         sampler.observe(rows, rewards)
         log += _groups(step, questions, prompts, rewards)
 
-        advantages = group_advantages(rewards, rows).advantages
+        advantages = group_advantages(rows, rewards).advantages
         if advantages.any():
             optimizer.zero_grad()
             loss(policy, questions, prompts, digits, advantages, generator).backward()

@@ -22,14 +22,14 @@ class GroupAdvantages(NamedTuple):
 
 
 def group_advantages(
-    rewards: ArrayLike, rows: ArrayLike, scale: str = "group", epsilon: float = 1e-4
+    rows: ArrayLike, rewards: ArrayLike, scale: str = "group", epsilon: float = 1e-4
 ) -> GroupAdvantages:
     """Return the advantages of rollouts in unequal groups, computed as TRL does for equal ones.
 
     Args:
+        rows: the prompt of each rollout, [T].
         rewards: the reward of each rollout, [T]. NaN marks an unscored rollout, which is excluded from its group's
             mean.
-        rows: the prompt of each rollout, [T].
         scale: the `scale_rewards` setting of TRL's `GRPOConfig`. `group` or `batch` divides by the corresponding
             standard deviation; `none` does not scale (Dr. GRPO, arXiv 2503.20783).
         epsilon: a small constant added to the standard deviation to avoid division by zero.

@@ -299,7 +299,7 @@ class UnequalGroups(ChosenPrompts):
 
         output, rounds = self._generate_rounds(inputs)
         batch = _join_rollouts(rounds)
-        groups = group_advantages(batch.rewards, batch.rows, self.scale_rewards)
+        groups = group_advantages(batch.rows, batch.rewards, self.scale_rewards)
 
         # The rewards cover all processes, but the output holds only this process's slice of each round.
         round_ends = np.cumsum([len(rollouts.rows) for rollouts in rounds])

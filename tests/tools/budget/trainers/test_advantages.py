@@ -18,25 +18,25 @@ def test_each_group_is_standardised_on_its_scored_rollouts(scale):
         for rewards in groups
     ]
 
-    result = group_advantages(np.concatenate(groups), np.repeat([7, 3, 5], [2, 5, 3]), scale)
+    result = group_advantages(np.repeat([7, 3, 5], [2, 5, 3]), np.concatenate(groups), scale)
     np.testing.assert_allclose(result.advantages, np.nan_to_num(np.concatenate(expected)), atol=1e-12)
     assert result.is_std_zero.tolist() == [False] * 7 + [True] * 3
 
 
 def test_the_batch_scale_divides_by_the_deviation_of_all_rewards():
-    result = group_advantages(np.array([0.0, 1.0, 1.0, NAN]), np.array([0, 0, 1, 1]), "batch")
+    result = group_advantages(np.array([0, 0, 1, 1]), np.array([0.0, 1.0, 1.0, NAN]), "batch")
     advantage = 0.5 / (np.std([0, 1, 1], ddof=1) + EPSILON)
     assert result.advantages.tolist() == pytest.approx([-advantage, advantage, 0, 0])
 
 
 def test_an_unknown_scale_is_rejected():
     with pytest.raises(ValueError, match="scale_rewards"):
-        group_advantages(np.ones(1), np.zeros(1, int), "some")
+        group_advantages(np.zeros(1, int), np.ones(1), "some")
 
 
 def test_each_row_needs_a_reward():
     with pytest.raises(ValueError, match="each of the 3 rows, got 2"):
-        group_advantages([1, 0], [1, 1, 1])
+        group_advantages([1, 1, 1], [1, 0])
 
 
 def test_weighted_rewards_leave_out_what_no_function_scored():
@@ -45,6 +45,6 @@ def test_weighted_rewards_leave_out_what_no_function_scored():
 
 
 def test_the_lists_of_the_guides_loop_are_accepted():
-    result = group_advantages([0, 1, 1, None], [4, 4, 2, 2], "none")
+    result = group_advantages([4, 4, 2, 2], [0, 1, 1, None], "none")
 
     assert result.advantages.tolist() == [-0.5, 0.5, 0.0, 0.0]

@@ -90,7 +90,7 @@ def test_failed_prompts_are_retried_within_the_step_and_form_one_group(training,
         assert set(retried) <= (failed or set(questions))
         assert len(questions) + len(retried) == 16
 
-        groups = group_advantages(np.append(rewards, later_rewards), np.append(questions, retried))
+        groups = group_advantages(np.append(questions, retried), np.append(rewards, later_rewards))
         assert batch["advantages"] == pytest.approx(groups.advantages, abs=1e-5)
         assert (log["reward"], log["retry/reward"]) == pytest.approx((rewards.mean(), later_rewards.mean()))
         n_late_successes += len(failed & set(retried[later_rewards == 1]))
