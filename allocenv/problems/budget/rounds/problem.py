@@ -79,7 +79,7 @@ class RolloutRounds(Problem[State, Instance]):
     interface_params = ("reserve",)
     scratch_fields = ("new_lessons",)
 
-    maximises = "mean accuracy gained, in points"
+    maximises = "gain in accuracy"
 
     source: UserSource[Instance] = SYNTHETIC
     prompts: int = 960
