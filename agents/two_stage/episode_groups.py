@@ -7,7 +7,8 @@ needed where an observation suffices for a policy, but not for a critic to predi
 A decision to wait takes a step, but leaves all the work. The critic would have to know what that work will cost, and on
 a long episode it never learns to. Each wait then seems to save the cost of an average step. So the rewards are
 *centred*: each unit by which a step lowers the view's `missing` is refunded the group's average cost of such a unit.
-That can harm a problem without waits, so it begins with the first rollout that shows one, and then stays on.
+That can harm a problem without waits, so it begins with the first rollout that shows one, and then stays on. From
+then on, lambda applies only to the steps that do work, so that the waits among them do not shorten the horizon.
 
 Shapes: B rows, T steps. Consecutive rows form a group.
 
@@ -126,11 +127,13 @@ class GroupBuffer(DictRolloutBuffer):
     """
 
     is_played: BoolArray
+    gae_lambda: float
 
     def __init__(self, *args: Any, group_size: int, critic: bool, **kwargs: Any) -> None:
         self.group_size = group_size
         self.critic = critic
         super().__init__(*args, **kwargs)
+        self._configured_lambda = self.gae_lambda
 
     def reset(self) -> None:
         super().reset()
@@ -144,6 +147,11 @@ class GroupBuffer(DictRolloutBuffer):
             for values in (self.rewards, self.work_done)
         )
         self.rewards -= self.work_done * np.repeat(earned / np.maximum(done, 1), self.group_size)
+
+    def discount_by_work(self) -> None:
+        """Set the lambda of an average step, such that the configured one applies to each step that does work."""
+        working_share = float(np.mean(self.work_done[self.is_played] > 0))
+        self.gae_lambda = self._configured_lambda**working_share
 
     def compute_returns_and_advantage(self, last_values: Tensor, dones: Array) -> None:
         # Each step after the end of an episode counts as an episode of its own, which is worth nothing.
@@ -225,6 +233,7 @@ def collect_groups(model: OnPolicyAlgorithm, env: GroupVecEnv, buffer: GroupBuff
     env.centres_rewards |= env.tally.shows_waits
     if env.centres_rewards:
         buffer.centre_rewards()
+        buffer.discount_by_work()
 
     with torch.no_grad():
         last_values = policy.predict_values(obs_as_tensor(obs, model.device))

@@ -54,7 +54,7 @@ CASES = {
     "lot_sizing": Case("allocenv.examples.lot_sizing:LotSizing", "reorder_point", 300),
     "inventory": Case("allocenv.examples.inventory:Inventory", "capped_base_stock", 300),
     "bin_packing": Case("allocenv.examples.bin_packing:BinPacking", "weighted_squares", 20),
-    "servers": Case("allocenv.examples.servers:Servers", "threshold", 100, n_seeds=1),
+    "servers": Case("allocenv.examples.servers:Servers", "threshold", 100),
     "adwords": Case("benchmarks.learning.problems.adwords:AdWords", "msvv", 200, n_seeds=1),
     "set_cover": Case("benchmarks.learning.problems.set_cover:SetCover", "balas_ho", 600, n_seeds=1),
 }

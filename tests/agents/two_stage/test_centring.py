@@ -72,6 +72,17 @@ def test_each_job_is_refunded_the_average_cost_of_its_group(network, monkeypatch
         np.testing.assert_allclose(buffer.rewards[:, rows], expected, atol=1e-4)
 
 
+@pytest.mark.parametrize("waits_from", [0, 25])
+def test_lambda_decays_once_for_each_job_however_many_waits_come_between(waits_from):
+    agent = untrained_agent(small_config(waits_from=waits_from, **{"agent_params.gae_lambda": 0.9}))
+    buffer = agent.model.rollout_buffer
+
+    for _ in range(2):
+        agent.collect_rollout()
+        n_served = np.sum(buffer.is_played & (buffer.actions[..., -1] == SERVE))
+        assert buffer.gae_lambda ** buffer.is_played.sum() == pytest.approx(0.9**n_served)
+
+
 def test_a_dead_end_is_refunded_as_much_work_as_a_whole_plan():
     agent = untrained_agent(small_config(f"{__name__}:DeadEnd/two_stage", n_jobs=8, waits_from=8))
     agent.collect_rollout()
