@@ -203,6 +203,8 @@ def _legend(rows: Sequence[OverviewRow]) -> list[str]:
     """Return the sentences that say what the data is, and explain the marks."""
     origins = {row.problem: row.results.origin or "data of unknown origin" for row in rows}
     sentences = [f"Tested on {_with_their_problems(origins)}."]
+    if any(row.problem.startswith(f"{row.results.name} [") for row in rows):
+        sentences.append("Numbers in brackets mark separate evaluations of one problem.")
 
     references = {row.problem: row.reference.method for row in rows if row.has_reference}
     if references and not _are_all_against_heuristics(rows):

@@ -99,6 +99,13 @@ def test_a_problem_shows_its_parameters_only_if_it_has_several_settings():
     assert [line.split()[0] for line in lines[: lines.index("")]] == ["vm", "vm-n_pms=20", "task"]
 
 
+def test_evaluations_that_no_name_tells_apart_get_numbers_which_the_legend_explains():
+    lines = lines_of(ResultsByProblem({"first": VM, "second": VM}))
+
+    assert lines[2].startswith("vm [1] cost")
+    assert "Numbers in brackets mark separate evaluations" in " ".join(lines)
+
+
 def test_without_an_agent_of_the_user_the_row_is_the_pretrained_one():
     results = results_of("vm", planner=[1], two_stage=[2], rule=[3])
 
