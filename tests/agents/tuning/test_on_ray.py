@@ -4,6 +4,7 @@ import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from threading import Event
 
 import pytest
 
@@ -69,14 +70,17 @@ def test_trials_read_a_relative_path_and_one_that_diverges_is_listed_with_its_re
 def test_an_interrupted_search_lists_its_trials_as_stopped(stop_signal, tiny_file, cli):
     file = tiny_file("ppo", SEARCH_TOML, total_steps=10**7)
     folder = Path("runs/vm/ppo/default-tune")
+    has_ended = Event()
 
     def stop_after_a_checkpoint():
-        wait_until(lambda: any(folder.glob("trial-*/checkpoints/step-*")))
-        os.kill(os.getpid(), stop_signal)
+        wait_until(lambda: has_ended.is_set() or any(folder.glob("trial-*/checkpoints/step-*")))
+        if not has_ended.is_set():
+            os.kill(os.getpid(), stop_signal)
 
     with ThreadPoolExecutor() as threads:
         threads.submit(stop_after_a_checkpoint)
         status, out, _ = cli("tune", file, "--engine", "ray", "--trials", 3, "--no-progress")
+        has_ended.set()
 
     assert status == 130
     assert out.endswith("The same command resumes it.\n")
