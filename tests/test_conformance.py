@@ -302,11 +302,13 @@ def test_the_sets_test_and_validation_exist_and_differ(name):
 
 
 def listed_sets():
-    """Yield each problem with each of its sets. Those that are not synthetic need the real data."""
+    """Yield each problem with each of its sets. Those that are not synthetic, or that others made, need files."""
+    published_sets = {"published", "dcmrta", "heteromrta"}
     for name in REGISTRY:
         spec = spec_of(allocenv.PROBLEMS[name])
         for set_name in spec.instance_sets:
-            yield pytest.param(name, set_name, marks=pytest.mark.data if set_name in spec.origins else ())
+            needs_data = set_name in spec.origins or set_name in published_sets
+            yield pytest.param(name, set_name, marks=pytest.mark.data if needs_data else ())
 
 
 @pytest.mark.slow
