@@ -22,7 +22,7 @@ from pkgutil import resolve_name
 from typing import Any, NamedTuple
 
 from allocenv.core import Problem
-from allocenv.core.instances.supply import describe_source, is_supplied, prefer_paths, source_names
+from allocenv.core.instances.supply import describe_source, is_stored, is_supplied, prefer_paths, source_names
 from allocenv.core.problem.subclasses import overrides, validate_fields, validate_hook_names, validate_variant
 from allocenv.core.solving.episode_rule import rule_spec
 from allocenv.core.solving.resampling import RESAMPLING, Resampling
@@ -340,6 +340,12 @@ def scale_methods(problem: Problem, with_rivals: bool | None = None) -> tuple[st
 def has_default_params(problem: Problem) -> bool:
     """Return whether a problem has its default parameters, apart from those that only change how agents act in it."""
     problem_class: Any = spec_of(problem).problem
+
+    # A stored set may be named like the default source, and then the default problem cannot be made.
+    source = getattr(problem, "source", None)
+    if is_stored(source) and source != getattr(problem_class, "source", None):
+        return False
+
     default = problem_class(**{name: getattr(problem, name) for name in problem_class.interface_params})
 
     def is_default(name: str) -> bool:
