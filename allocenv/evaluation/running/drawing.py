@@ -119,7 +119,7 @@ def typical_rows(rows: Sequence[Row], method: str, baselines: Sequence[str | Non
 
     So a picture agrees with the table, even if nothing happens on most instances. It never shows a loss to the first
     baseline if the method is ahead of it on average, nor the reverse. Invalid rows are left out, and so is a baseline
-    that has no valid row on the instances that remain.
+    that has no valid row on the instances that remain. An episode of a single decision is the last resort.
     """
     own_rows = [row for row in rows if row.method == method and row.legal]
     candidates = [[row] for row in own_rows]
@@ -136,7 +136,8 @@ def typical_rows(rows: Sequence[Row], method: str, baselines: Sequence[str | Non
 
     differences = own_costs - baseline_costs[0] if baseline_costs else np.zeros(len(candidates))
     agreeing = np.flatnonzero(differences * differences.mean() >= 0)
-    return candidates[min(agreeing, key=lambda index: distances[index], default=0)]
+    is_still = [own_row.decisions <= 1 for own_row, *_ in candidates]
+    return candidates[min(agreeing, key=lambda index: (is_still[index], distances[index]), default=0)]
 
 
 def moments_of(runner: MethodRunner, row: Row) -> Iterator[Moment]:

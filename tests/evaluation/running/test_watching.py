@@ -1,6 +1,7 @@
 """`watch` animates an agent on a typical instance, beside a chart that compares it with its baselines."""
 
 import io
+from dataclasses import replace
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
@@ -109,6 +110,13 @@ def test_the_instance_never_reverses_the_verdict_on_the_heuristic(sign):
     rows += [row_of("rule", label, 100) for label in leads]
 
     assert typical_rows(rows, "agent", ["rule"])[0].instance == "ahead"
+
+
+def test_an_episode_that_ends_at_once_is_not_typical():
+    rows = [row_of("agent", "idle", 5), replace(row_of("agent", "busy", 4), decisions=9), row_of("agent", "behind", 6)]
+    rows += [row_of("rule", label, 5) for label in ("idle", "busy", "behind")]
+
+    assert typical_rows(rows, "agent", ["rule"])[0].instance == "busy"
 
 
 def test_a_baseline_without_a_valid_episode_is_left_out():
