@@ -203,4 +203,4 @@ def test_ppo_learns_whether_to_wait_on_long_episodes(sign, best_place):
 
     places = agent.model.rollout_buffer.actions[..., -1]
     waits_per_job = (places == WAIT).sum() / (places == SERVE).sum()
-    assert waits_per_job == pytest.approx(best_place == WAIT, abs=0.2)
+    assert waits_per_job == pytest.approx(1 if best_place == WAIT else 0, abs=0.2)
