@@ -179,10 +179,20 @@ def discounted_return(problem, rewards):
     return rewards @ DISCOUNT**steps
 
 
+def discounted_settings():
+    """Yield each problem with its parameters. `budget/rounds` trains on single updates, and its page says why."""
+    params = {"storage": {"max_requests": 8_000}, "budget/rounds": {"single_update": 64}}
+    for name in REGISTRY:
+        yield pytest.param(name, params.get(name, {}), id=name)
+
+    reason = "an update with larger groups takes fewer steps, so its reward is discounted less"
+    known_limit = pytest.mark.xfail(reason=reason, raises=AssertionError)
+    yield pytest.param("budget/rounds", {}, id="whole runs of budget/rounds", marks=known_limit)
+
+
 @pytest.mark.long
-@every_problem
-def test_discounted_rewards_order_policies_as_the_objective_does(name):
-    params = {"max_requests": 8_000} if name == "storage" else {}
+@pytest.mark.parametrize(("name", "params"), [*discounted_settings()])
+def test_discounted_rewards_order_policies_as_the_objective_does(name, params):
     problem = allocenv.make_problem(name, **params)
     instances = [instance for _, instance in islice(problem.instance_set("test"), N_COMPARED_INSTANCES)]
     problem = problem.for_instances(instances)

@@ -49,6 +49,7 @@ class RolloutRounds(Problem[State, Instance]):
 
     Rewards: after each update, the change in the model's held-out accuracy, in percentage points, times the share of
         the run for which it lasts. So the return is the mean accuracy over the run, less that of the untrained model.
+        Do not discount them: that would favour large groups, which finish an update in fewer steps.
         Rewards reveal what the model has learned, so a policy must not take them as input.
 
     Start: an untrained model, and a pool of prompts of which none has been tried.
