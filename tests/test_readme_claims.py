@@ -53,7 +53,7 @@ def test_the_agent_trails_on_disks_but_not_significantly():
 def test_the_default_budget_agent_trails_retry_on_the_language_model():
     agent, retry = accuracies("final greedy", "agent", "retry")
 
-    assert f"the default budget agent trails it by {1 - agent.mean() / retry.mean():.0%}." in README
+    assert f"{retry.mean():.0%} accuracy on arithmetic, and with the default agent {agent.mean():.0%}." in README
 
 
 def test_the_agent_of_rounds_is_between_equal_groups_and_retry_on_the_language_model():
@@ -61,7 +61,8 @@ def test_the_agent_of_rounds_is_between_equal_groups_and_retry_on_the_language_m
     points = difference_interval(100 * (agent - equal_groups))
 
     assert points.low > 0
-    assert f"trails it by {1 - agent.mean() / retry.mean():.0%}, and gains {points.mean:.1f} points" in README
+    assert f"it is {points.mean:.1f} points of accuracy ahead of giving all prompts equally many" in README
+    assert f"and {100 * (retry - agent).mean():.1f} behind the rule." in README
 
 
 def test_vmr2l_comes_within_a_percent_of_the_optimum():
