@@ -50,19 +50,14 @@ def test_the_agent_trails_on_disks_but_not_significantly():
     assert f"trail it by {difference.mean / heuristic:.0%} on disk traces" in README
 
 
-def test_the_default_budget_agent_trails_retry_on_the_language_model():
-    agent, retry = accuracies("final greedy", "agent", "retry")
+def test_the_accuracies_of_the_language_model_are_those_of_the_same_seeds():
+    retry, equal_groups, agent, rounds = accuracies("mean greedy", "retry", "equal_3", "agent", "rounds")
 
-    assert f"{retry.mean():.0%} accuracy on arithmetic, and with the default agent {agent.mean():.0%}." in README
-
-
-def test_the_agent_of_rounds_is_between_equal_groups_and_retry_on_the_language_model():
-    agent, retry, equal_groups = accuracies("mean greedy", "rounds", "retry", "equal_3")
-    points = difference_interval(100 * (agent - equal_groups))
-
-    assert points.low > 0
-    assert f"it is {points.mean:.1f} points of accuracy ahead of giving all prompts equally many" in README
-    assert f"and {100 * (retry - agent).mean():.1f} behind the rule." in README
+    assert difference_interval(retry - rounds).low > 0
+    assert difference_interval(rounds - equal_groups).low > 0
+    assert f"is {retry.mean():.1%} with that rule, {equal_groups.mean():.1%} if all prompts get equally many" in README
+    assert f"{agent.mean():.1%} with the default budget agent" in README
+    assert f"the model reaches {rounds.mean():.1%}" in README
 
 
 def test_vmr2l_comes_within_a_percent_of_the_optimum():
