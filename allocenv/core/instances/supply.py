@@ -185,7 +185,7 @@ def find_supply(
         return None
     if isinstance(source, str | os.PathLike):
         if source in built_in_names:
-            advice = f"Write ./{source} for the folder, or rename it to use the built-in source"
+            advice = "Give the folder another name"
             raise UserError(f"source: {source} is both a folder here and a built-in source. {advice}.")
         if is_stored_set(source):
             return InstanceList([instance for _, instance in read_members(Path(source), stored_class or types[0])])
