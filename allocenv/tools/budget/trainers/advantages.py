@@ -35,13 +35,16 @@ def group_advantages(
         epsilon: a small constant added to the standard deviation to avoid division by zero.
 
     Raises:
-        UserError: `scale` is unknown, or the lengths differ.
+        UserError: `scale` is unknown, the rows are floats, or the lengths differ.
     """
     if scale not in SCALINGS:
         raise UserError(f"Expected scale (TRL's scale_rewards) to be one of {', '.join(SCALINGS)}, got {scale!r}.")
 
-    rewards = np.asarray(rewards, dtype=np.float64)
     rows = np.asarray(rows)
+    if rows.size > 0 and rows.dtype.kind == "f":
+        raise UserError("Expected rows to be whole numbers, got floats. The rows come first, and the rewards second.")
+
+    rewards = np.asarray(rewards, dtype=np.float64)
     if rewards.shape != rows.shape:
         raise UserError(f"Expected a reward for each of the {rows.size} rows, got {rewards.size}.")
 

@@ -34,6 +34,11 @@ def test_an_unknown_scale_is_rejected():
         group_advantages(np.zeros(1, int), np.ones(1), "some")
 
 
+def test_rewards_in_the_place_of_the_rows_are_rejected():
+    with pytest.raises(ValueError, match="rows come first"):
+        group_advantages([0.0, 1.0, 1.0], [4, 4, 2])
+
+
 def test_each_row_needs_a_reward():
     with pytest.raises(ValueError, match="each of the 3 rows, got 2"):
         group_advantages([1, 1, 1], [1, 0])
