@@ -17,8 +17,11 @@ from typing import Any, NamedTuple, TypeAlias
 from allocenv.agents.config.catalog import config_names
 from allocenv.agents.config.errors import ConfigError
 from allocenv.agents.config.overrides import (
+    TOP_LEVEL_KEYS,
     apply_override,
     as_entries,
+    distinct_settings,
+    dotted_keys,
     is_overridden,
     read_overrides,
     to_plain,
@@ -107,7 +110,7 @@ class ConfigLayers:
             layers = cls._on_built_in(f"{problem}/{agent}", Layer(file.source, as_entries(entries)), changes)
             return replace(layers, base=layers.base._replace(source=file.source, short_name=file.short_name))
 
-        base = _for_problem(with_agent(file, _chosen(changes, "agent")), changes)
+        base = _for_problem(with_agent(_with_params_in_table(file), _chosen(changes, "agent")), changes)
         if inherits and is_known:
             edits = _checked(Layer(file.source, _edits_of_copy(base)), base)
             return cls(base, file=edits, overrides=_checked(changes, base))
@@ -176,6 +179,18 @@ def _chosen(layer: Layer, key: str) -> str | None:
     return str(layer.entries[key]) if key in layer.entries else None
 
 
+def _with_params_in_table(config: ConfigTables) -> ConfigTables:
+    """Return the config with the problem's parameters under [params], where it has them at the top."""
+    places = dotted_keys(config.tables)
+    names = [key for key in config.tables if key not in TOP_LEVEL_KEYS and places.get(key) == f"params.{key}"]
+    if not names:
+        return config
+
+    tables = dict(config.tables)
+    params = [*get_table(tables, "params", config.source).items(), *((name, tables.pop(name)) for name in names)]
+    return config._replace(tables=tables | {"params": distinct_settings(params)})
+
+
 def _for_problem(config: ConfigTables, overrides: Layer) -> ConfigTables:
     problem = _chosen(overrides, "problem")
     return config if problem is None else config._replace(tables=with_problem(config.tables, problem))
@@ -193,7 +208,7 @@ def _with_form(name: str, entries: Mapping[str, Any]) -> str:
 
 def _checked(layer: Layer, base: ConfigTables) -> Layer:
     """Return a user's layer with full keys, and with existing paths in place of built-in sources of the same name."""
-    entries = with_full_keys(layer.entries, base.tables, layer.source)
+    entries = with_full_keys(distinct_settings(layer.entries.items()), base.tables, layer.source)
 
     problem, _ = split_form(str(base.tables.get("problem")))
     for key in entries.keys() & {"params.source", "train_params.source"} if problem in PROBLEMS else ():

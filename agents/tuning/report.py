@@ -8,14 +8,17 @@ from pathlib import Path
 
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
-from rich.table import Table
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.tuning.trials import COMPLETE, PRUNED, Trial, best_trial, rank_trials, trial_config
+from allocenv.agents.config.commands import OTHER_DATA, program_words
+from allocenv.agents.tuning.trials import COMPLETE, PRUNED, Trial, best_trial, rank_trials
+from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.score import ObjectiveLabel
-from allocenv.utils.display.console import print_lines, report_console
+from allocenv.utils.display.console import print_lines, report_console, summary_table
 from allocenv.utils.display.escaping import chart_text, spreadsheet_csv
 from allocenv.utils.display.plotting import to_png
+from allocenv.utils.display.shell import command_line
+from allocenv.utils.display.spelling import shortest_names
 from allocenv.utils.files.io import read_text, write_atomically
 
 TRIALS_TABLE = "trials.csv"
@@ -36,8 +39,7 @@ def write_trials(folder: Path, config: RunConfig, trials: Sequence[Trial]) -> No
 
     best = best_trial(trials)
     if best is not None:
-        best_config = trial_config(config, f"{config.name}-best", best.values)
-        write_atomically(folder / BEST_CONFIG, best_config.to_toml())
+        write_atomically(folder / BEST_CONFIG, best.config(config, "best").to_toml())
 
 
 def read_trials(folder: Path) -> tuple[list[str], list[list[str]]]:
@@ -48,11 +50,10 @@ def read_trials(folder: Path) -> tuple[list[str], list[list[str]]]:
 
 def print_trials(config: RunConfig, trials: Sequence[Trial]) -> None:
     """Print the table in the terminal, with the best trial first."""
-    keys = list(config.search)
     label = ObjectiveLabel.of(config.make_validation_problem())
-    short_keys = [key.removeprefix("agent_params.") for key in keys]
-    table = Table(*_FIRST_COLUMNS, *short_keys, caption=str(label))
+    short_keys = shortest_names([(key.partition(".")[2], key) for key in config.search])
 
+    rows = []
     for trial in rank_trials(trials):
         if trial.objective is None:
             objective = ""
@@ -60,32 +61,54 @@ def print_trials(config: RunConfig, trials: Sequence[Trial]) -> None:
             objective = "no valid plan"
         else:
             objective = f"{label.natural(trial.objective):.5g}"
-        table.add_row(*_table_row(trial, objective, keys))
+
+        name = f"{trial.name} (config)" if trial.is_config else trial.name
+        values = [_format_cell(trial.values.get(key), digits=3) for key in config.search]
+        rows.append([name, trial.state, objective, _format_cell(trial.step), *values])
+
+    table = summary_table(f"On the validation instances: {label}", [*_FIRST_COLUMNS, *short_keys], rows)
+    table.collapse_padding = True  # so that five searched keys fit into 100 columns
+    table.pad_edge = False
 
     console = report_console()
     console.print(table)
     print_lines(console, [f"{trial.name} has failed. {trial.reason}" for trial in trials if trial.reason])
 
 
+def conclusion(config: RunConfig, folder: Path, trials: Sequence[Trial], best: Trial, is_testable: bool) -> str:
+    """Return how the best trial compares with the config, and the command that tests it.
+
+    It gives no interval, since the winner was chosen on these instances and has had some luck there.
+    """
+    own = trials[0]
+    assert best.objective is not None
+    if best.is_config:
+        result = f"No trial beat the config's own values, {own.name},"
+    elif own.state != COMPLETE or own.objective is None or _has_no_valid_plan(own):
+        result = f"The config itself has no result, and {best.name} is the best trial"
+    else:
+        result = f"{best.name} is {format_difference(best.objective - own.objective, own.objective)} than the config"
+
+    runs = dict.fromkeys(folder / trial.name for trial in (best, own) if trial.state == COMPLETE)
+    command = command_line(*program_words(), "evaluate", *runs, *([] if is_testable else ["--instances", OTHER_DATA]))
+    return f"{result} on the validation instances. To test it on new ones: {command}"
+
+
 def _format_csv(trials: Sequence[Trial], keys: Sequence[str], label: ObjectiveLabel) -> str:
-    has_reasons = any(trial.reason for trial in trials)
-    rows = [[*_FIRST_COLUMNS, *keys] + ["reason"] * has_reasons]
+    rows = [[*_FIRST_COLUMNS, *keys, "note"]]
     for trial in trials:
         objective = None if trial.objective is None else label.natural(trial.objective)
-        rows.append(_table_row(trial, _format_cell(objective), keys) + [trial.reason] * has_reasons)
+        cells = [trial.name, trial.state, objective, trial.step, *map(trial.values.get, keys)]
+        note = "The config's own values. " * trial.is_config + trial.reason
+        rows.append([*map(_format_cell, cells), note.strip()])
     return spreadsheet_csv(rows)
 
 
-def _table_row(trial: Trial, objective: str, keys: Sequence[str]) -> list[str]:
-    values = [_format_cell(trial.values.get(key)) for key in keys]
-    return [trial.name, trial.state, objective, _format_cell(trial.step), *values]
-
-
-def _format_cell(value: object) -> str:
+def _format_cell(value: object, digits: int = 6) -> str:
     if value is None:
         return ""
     if isinstance(value, float):
-        return f"{value:.6g}"
+        return f"{value:.{digits}g}"
     return str(value)
 
 

@@ -1,48 +1,77 @@
-"""The trials of a hyperparameter search, on any engine."""
+"""The trials of a hyperparameter search. The first has the config's own values, so the others have a baseline."""
 
 import math
 import traceback
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
-from pathlib import Path
-from typing import Any, NamedTuple
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any
 
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.overrides import apply_override
-from allocenv.agents.files.checkpoint import read_header
-from allocenv.agents.training.run_dir import find_checkpoint, read_evaluations
-from allocenv.agents.training.validation import ValidationRank
+from allocenv.problems.registry import PROBLEMS
 from allocenv.utils.errors import one_line
 
 # The states of a trial
 COMPLETE = "complete"
 PRUNED = "pruned"
 FAILED = "failed"
-RUNNING = "running"  # in another process
+RUNNING = "running"
 STOPPED = "stopped"  # before or during its training; the same command resumes it
 
 
 @dataclass(frozen=True)
 class Trial:
-    """One training run with hyperparameters sampled from the search ranges."""
+    """One training run of a search."""
 
-    name: str  # the name of the trial's run folder
+    number: int
     state: str
-    objective: float | None  # the cost of its chosen checkpoint; infinite if all evaluations had invalid episodes
-    step: int | None  # the step of the last evaluation
-    values: Mapping[str, Any]  # hyperparameter values by dotted key
+    values: Mapping[str, Any] = field(default_factory=dict)  # the searched values by dotted key
+    objective: float | None = None  # the cost of its chosen checkpoint; infinite if that had invalid episodes
+    step: int | None = None  # the step of that checkpoint
+    has_learned: bool = False  # whether that checkpoint is better than the initial weights
     reason: str = ""  # why it has failed
 
+    @property
+    def name(self) -> str:
+        """The name of the trial's run folder."""
+        return f"trial-{self.number:04d}"
 
-class Search(NamedTuple):
-    """All trials of a search so far."""
+    @property
+    def is_config(self) -> bool:
+        """Whether the trial trains the config as it is, even if that lies outside the ranges."""
+        return self.number == 0
 
-    trials: list[Trial]
-    was_interrupted: bool
+    def config(self, searched_config: RunConfig, ending: str) -> RunConfig:
+        """Return the trial's config, with this ending to its name. Raises ConfigError if its values conflict."""
+        return _with_values(searched_config, f"{searched_config.name}-{ending}", {} if self.is_config else self.values)
 
 
-def trial_config(config: RunConfig, name: str, values: Mapping[str, Any]) -> RunConfig:
-    """Return the config with a trial's name and values. Raises ConfigError if the values are incompatible."""
+def own_values(config: RunConfig) -> dict[str, Any]:
+    """Return the config's own value for each key of its [search]."""
+    tables = config.to_dict() | {"train_params": config.params_in_training}
+
+    values = {}
+    for dotted_key in config.search:
+        table, _, key = dotted_key.partition(".")
+        values[dotted_key] = tables[table].get(key, getattr(PROBLEMS[config.problem], key, None))
+    return values
+
+
+def configs_with_data(config: RunConfig) -> Iterator[RunConfig]:
+    """Yield the config, and a variant for each choice of a problem's parameter that may name other data."""
+    yield config
+    for key, search_range in config.search.items():
+        names = [choice for choice in search_range.choices if isinstance(choice, str)]
+        for name in names if key.startswith(("params.", "train_params.")) else ():
+            with suppress(ConfigError):  # a trial with this choice fails
+                variant = _with_values(config, config.name, {key: name})
+                variant.make_problem()
+                variant.make_validation_problem()
+                yield variant
+
+
+def _with_values(config: RunConfig, name: str, values: Mapping[str, Any]) -> RunConfig:
     tables = config.to_dict()
     tables["name"] = name
     for dotted_key, value in values.items():
@@ -70,23 +99,6 @@ def grace_steps(config: RunConfig) -> int:
     """Return the steps before which no trial is stopped: `eval_every` if it is set, and otherwise a fifth of all."""
     total_steps = config.train.total_steps
     return min(config.train.eval_every or math.ceil(total_steps / 5), total_steps)
-
-
-def chosen_cost(run_folder: Path) -> float:
-    """Return the cost of the checkpoint that `load` takes from a run; infinity if it had invalid episodes.
-
-    The lowest cost of all evaluations would reward luck, even that of the untrained policy.
-    """
-    step = read_header(find_checkpoint(run_folder, "best")).step
-    evaluation_by_step = {evaluation["step"]: evaluation for evaluation in read_evaluations(run_folder)}
-
-    rank = ValidationRank.of(evaluation_by_step[step])
-    return rank.cost if rank.is_valid else math.inf
-
-
-def as_objective(reported_cost: float) -> float:
-    """Return what a `CostCallback` has got as the objective of a trial."""
-    return math.inf if math.isnan(reported_cost) else reported_cost
 
 
 def rank_trials(trials: Iterable[Trial]) -> list[Trial]:

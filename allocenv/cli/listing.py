@@ -1,22 +1,36 @@
-"""The output of `allocenv list`: an overview of everything, and the page of one problem."""
+"""The output of `allocenv list`: an overview of everything, the page of one problem, or a config."""
 
+import os
 from collections.abc import Collection, Mapping
 from dataclasses import fields
 from inspect import getdoc
+from pathlib import Path
 from typing import Any
 
 from rich.table import Column, Table
 
-from allocenv.agents.config import configs_for_problem, describe_config, format_assignments
+from allocenv.agents.config import (
+    RunConfig,
+    config_names,
+    configs_for_problem,
+    describe_config,
+    find_config,
+    format_assignments,
+)
+from allocenv.agents.config.resolving import config_name, split_agent
+from allocenv.agents.config.several import configs_named
+from allocenv.agents.config.toml import format_toml
 from allocenv.agents.files.model_cards import model_cards
+from allocenv.agents.files.runs import CONFIG_FILE, is_run
 from allocenv.agents.registry import AGENTS
 from allocenv.agents.solvers.pretrained import pretrained_solvers
 from allocenv.cli.environment_page import environment_page, feature_lists
 from allocenv.core import Problem
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.problems.descriptions import baseline_descriptions
-from allocenv.problems.registry import PROBLEMS, REGISTRY, built_in, scale_methods, spec_of
+from allocenv.problems.registry import PROBLEMS, REGISTRY, built_in, scale_methods, spec_of, split_form
 from allocenv.utils.display.console import report_console
+from allocenv.utils.files.io import read_text
 
 
 def print_overview() -> None:
@@ -37,6 +51,21 @@ def print_overview() -> None:
     console.print(f"Pretrained weights: {', '.join(model_cards()) or 'none'}")
     console.print(f"Configs: {', '.join(config_names)}")
     console.print("More: allocenv list PROBLEM; allocenv train CONFIG")
+
+
+def names_config(name: str) -> bool:
+    """Return whether a name is that of a config, a file or a run, as opposed to a problem alone."""
+    form, agent = split_agent(name)
+    return bool(agent) if split_form(form)[0] in PROBLEMS else os.path.exists(name)
+
+
+def print_config(name: str) -> None:
+    """Print a built-in config's file, with its comments. Of any other config, print the values that `train` uses."""
+    for source in configs_named(Path(name, CONFIG_FILE) if is_run(Path(name)) else name, {}, needs_ppo=False):
+        if (built_in_config := config_name(*split_agent(str(source)))) in config_names():
+            print(read_text(find_config(built_in_config)), end="")
+        else:
+            print(format_toml({key: value for key, value in RunConfig.load(source).to_dict().items() if key != "name"}))
 
 
 def print_problem(name: str, details: bool) -> None:

@@ -19,7 +19,6 @@ from allocenv.cli.options import (
 from allocenv.utils.display.console import report_console
 from allocenv.utils.display.shell import command_line
 
-OTHER_DATA = "OTHER_DATA"  # a placeholder in the suggested command
 EXIT_INTERRUPTED = 130  # the shell's exit status for Ctrl-C
 
 
@@ -115,7 +114,7 @@ def train_command(
 
 def _print_next_step(result: "allocenv.TrainResult", out: Path) -> None:
     """Name the folder of a single problem's best agent, or else that of all runs, and the commands that follow."""
-    from allocenv.agents.config.commands import program_words  # `--help` stays fast
+    from allocenv.agents.config.commands import OTHER_DATA, program_words  # `--help` stays fast
     from allocenv.agents.files.runs import common_folder
 
     commands: list[list[str | Path]] = []

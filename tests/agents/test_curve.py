@@ -211,6 +211,19 @@ def test_plot_curves_draws_each_setting_of_a_result_or_a_folder_with_its_rule(ti
 
 
 @pytest.mark.slow
+def test_the_band_of_several_seeds_is_their_range(tiny, tmp_path):
+    for seed, objective in enumerate([0.2, 0.3, 0.7]):
+        config = replace(tiny(total_steps=16), name=f"mine-seed{seed}", seed=seed)
+        train(config, config.folder(tmp_path), scoring=Scoring(constant_objective(objective)), display=QUIET)
+
+    figure = allocenv.plot_curves(tmp_path)
+    pyplot.close(figure)
+
+    (band,) = figure.axes[0].collections
+    assert set(band.get_paths()[0].vertices[:, 1]) == {0.2, 0.7}
+
+
+@pytest.mark.slow
 def test_plot_curves_keeps_the_settings_that_the_backend_of_a_notebook_makes(tiny, tmp_path, monkeypatch):
     train(tiny(total_steps=16), tmp_path, scoring=Scoring(evaluate_fn=constant_objective(0.25)), display=QUIET)
 

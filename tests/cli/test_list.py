@@ -1,11 +1,13 @@
 """`allocenv list PROBLEM` describes each baseline, in a screen or two."""
 
 import re
+from pathlib import Path
 
 import pytest
 
+from allocenv.agents.config import RunConfig
 from allocenv.examples.tardiness import edd
-from allocenv.problems.registry import REGISTRY, make_problem, solvers_of, spec_of
+from allocenv.problems.registry import REGISTRY, built_in_names, make_problem, solvers_of, spec_of
 
 MAX_LINES = 50
 
@@ -58,3 +60,27 @@ def test_a_users_rule_is_described_by_its_docstring(succeeds):
 
 def test_details_are_refused_where_there_are_none(fails):
     assert "--details: expected the name of a problem" in fails("list", "vm/two_stage", "--details")
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "storage/migration_maskable_ppo",
+        *(f"{form}/{agent}" for form in built_in_names() for agent in ("two_stage", "maskable_ppo", "ppo")),
+        "budget/rounds/cma_es",
+        "allocenv.examples.tardiness:Tardiness/cma_es",
+    ],
+)
+def test_a_config_is_printed_under_any_name_that_train_takes(name, succeeds):
+    Path("copy.toml").write_text(succeeds("list", name), encoding="utf-8")
+
+    assert RunConfig.load("copy.toml").recipe == RunConfig.load(name).recipe
+
+
+def test_a_file_is_printed_with_all_that_it_inherits(succeeds):
+    Path("mine.toml").write_text('problem = "vm"\nagent = "two_stage"\nn_pms = 4')
+
+    out = succeeds("list", "mine.toml")
+
+    assert "n_pms = 4" in out
+    assert "gamma = 0.85" in out

@@ -43,6 +43,12 @@ def untrained_agent(config: RunConfig) -> Trainable:
     return build_agent(config, config.make_problem(), Logger(folder=None, output_formats=[]))
 
 
+def current_values(agent):
+    """Return the critic's value of each row's current observation."""
+    obs = {name: torch.from_numpy(array) for name, array in agent.env.observe().items()}
+    return agent.model.policy.predict_values(obs).detach().numpy()
+
+
 def make_evaluator(config: RunConfig) -> PolicyEvaluator:
     """Return a function that gives a policy's mean objective on two fixed instances."""
     batch = Batch(config.make_problem(), 2, seed=EVALUATION_SEED)

@@ -5,7 +5,7 @@ import pytest
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig, format_assignments, parse_assignments
 from allocenv.agents.config.catalog import config_names, find_config
 from allocenv.agents.config.toml import read_toml
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 
 SMALL_CONFIG = """
 problem = "vm"
@@ -177,3 +177,31 @@ def test_another_optimiser_replaces_our_learning_rate_but_not_the_users():
     assert RunConfig.load("budget", adam).train.learning_rate == 0.001
     assert RunConfig.load("budget", adam | {"train.learning_rate": 0.005}).train.learning_rate == 0.005
     assert RunConfig.load(RunConfig.load("budget").to_dict(), adam).train.learning_rate == 0.01
+
+
+@pytest.mark.parametrize("header", ["", 'copy_of = "vm/maskable_ppo"', "inherit = false"])
+@pytest.mark.parametrize(
+    ("entry", "place"),
+    [
+        ("[agent_params]\nlearning_rate = 0.1", r"under \[train\], as train.learning_rate"),
+        ("[params]\nlearning_rate = 0.1", r"under \[train\], as train.learning_rate"),
+        ("[train]\ngamma = 0.1", r"under \[agent_params\], as agent_params.gamma"),
+        ("[train]\nn_pms = 4", r"under \[params\], as params.n_pms"),
+        ("[train]\nseed = 4", "at the top"),
+    ],
+)
+def test_a_key_in_the_wrong_table_is_sent_to_the_right_one(entry, place, header, file):
+    file.write_text(f'problem = "vm"\nagent = "maskable_ppo"\n{header}\n{entry}')
+
+    with pytest.raises(ConfigError, match=f"It belongs {place}"):
+        RunConfig.load(file)
+
+
+@pytest.mark.parametrize("header", ["", 'copy_of = "vm/maskable_ppo"', "inherit = false"])
+def test_any_config_takes_a_parameter_at_the_top_but_not_two_values_for_it(header, file):
+    file.write_text(f'problem = "vm"\nagent = "maskable_ppo"\n{header}\nn_pms = 4\n[params]\nmax_moves = 3\n')
+    assert RunConfig.load(file).params_in_training.items() >= {"n_pms": 4, "max_moves": 3}.items()
+
+    file.write_text(file.read_text() + "n_pms = 5")
+    with pytest.raises(UserError, match="n_pms is set twice"):
+        RunConfig.load(file)

@@ -16,6 +16,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.node_data import DataCheck
 from allocenv.agents.engines.nodes import NodeCheck, errors_of_this_node
 from allocenv.agents.engines.ray_ranks import open_store
+from allocenv.problems.storage.simulator.devices import DEVICES, write_device
 from allocenv.utils.code.imports import import_object
 from allocenv.utils.files.io import read_text
 from tests.support.own_inputs import write, write_day, write_days
@@ -87,6 +88,15 @@ def test_a_file_that_another_parameter_names_is_compared():
 
     write("prices.txt", ["2"])
     assert check.fault_of_this_node().endswith("prices.txt")
+
+
+def test_each_file_in_a_list_of_devices_is_compared():
+    write_device(DEVICES["M"], Path("mine.json"))
+    check = DataCheck([allocenv.make_problem("storage", devices="H,mine.json")])
+
+    write_device(DEVICES["L"], Path("mine.json"))
+
+    assert check.fault_of_this_node() == f"another copy of {Path('mine.json').absolute()}"
 
 
 def test_weights_that_a_worker_loads_are_compared():

@@ -1,5 +1,6 @@
-"""Hyperparameter search with Ray Tune, whose trials are run folders too."""
+"""Hyperparameter search on Ray: it is the same search as on this machine."""
 
+import json
 import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
@@ -9,7 +10,11 @@ from threading import Event
 import pytest
 
 from allocenv.agents.config import RunConfig
+from allocenv.agents.engines.options import EngineOptions
+from allocenv.agents.files.runs import find_runs
+from allocenv.agents.training.run_dir import last_weights
 from allocenv.agents.tuning.report import read_trials
+from allocenv.agents.tuning.run import run_tuning
 from tests.support.own_inputs import write_days
 from tests.support.waiting import wait_until
 
@@ -20,13 +25,32 @@ SEARCH_TOML = """
 [search]
 "train.learning_rate" = { low = 1e-4, high = 1e-2, log = true }
 """
+DYING_AGENT = """
+import os
+from pathlib import Path
+import allocenv
+
+class Agent(allocenv.TwoStageAgent):
+    def run_iteration(self):
+        if self.config.name.endswith("trial-0001") and self.steps_done > 96 and not Path("has_died").exists():
+            Path("has_died").touch()
+            os._exit(1)
+        super().run_iteration()
+"""
 DIVERGING_CONFIG = """
 problem = "missions"
 agent = "two_stage"
 params = { source = "days" }
-train = { total_steps = 1024, eval_every = 1024, n_envs = 2, n_eval_episodes = 1, figures = false }
 agent_params = { n_steps = 8, batch_size = 16 }
 search = { "train.learning_rate" = { choices = [1000.0] } }
+
+[train]
+learning_rate = 1000.0
+total_steps = 1024
+eval_every = 1024
+n_envs = 2
+n_eval_episodes = 1
+figures = false
 """
 
 
@@ -35,22 +59,24 @@ def _usual_priority(monkeypatch):
     monkeypatch.setenv("RAY_worker_niceness", "0")  # otherwise workers starve on a busy machine
 
 
-def test_ray_tune_writes_run_folders_and_does_not_repeat_a_finished_search(tiny_file, succeeds, tmp_path):
-    file = tiny_file("ppo", SEARCH_TOML, total_steps=32, eval_every=16)
-    command = ("tune", file, "--engine", "ray", "--trials", 2, "--no-progress", "--out", tmp_path)
-    folder = tmp_path / "vm/ppo/default-tune"
+def search(config, folder, n_trials, engine):
+    """Run a search with one worker, and return its table and the last weights of each trial."""
+    run_tuning(config, "config", Path(folder), n_trials, EngineOptions(engine, processes=1), progress=False)
+    return read_trials(Path(folder)), {run.name: last_weights(run) for run in find_runs(Path(folder))}
 
-    assert "Best: trial-" in succeeds(*command)
 
-    _, rows = read_trials(folder)
-    assert len(rows) == 2
-    for name, state, _, _, learning_rate in rows:
-        assert state in ("complete", "pruned")
-        assert f"{RunConfig.load(folder / name / 'config.toml').train.learning_rate:.6g}" == learning_rate
-    assert RunConfig.load(folder / "best.toml").name == "default-best"
+@pytest.mark.usefixtures("cli")
+def test_one_worker_gives_the_local_results_although_it_dies_once(tiny_file):
+    Path("dying_agent.py").write_text(DYING_AGENT)
+    file = tiny_file("two_stage", SEARCH_TOML, total_steps=160, checkpoint_every=64, n_eval_episodes=4)
+    config = RunConfig.load(file, {"agent": "dying_agent:Agent"})
 
-    succeeds(*command)
-    assert read_trials(folder)[1] == rows
+    on_ray = search(config, "ray", 6, "ray")
+
+    sessions = [json.loads((run / "run.json").read_text())["sessions"] for run in find_runs(Path("ray"))]
+    assert list(map(len, sessions)) == [1, 2, 1, 1, 1, 1]
+    assert on_ray == search(config, "local", 6, "local")
+    assert search(config, "ray", 7, "local") == search(config, "local", 7, "local")
 
 
 def test_trials_read_a_relative_path_and_one_that_diverges_is_listed_with_its_reason(cli):

@@ -15,7 +15,7 @@ from allocenv.agents.two_stage.beam import Beam
 from allocenv.agents.two_stage.decoding import GraphDecodable, Scores, TwoStagePolicy
 from allocenv.agents.two_stage.episode_groups import GroupBuffer
 from tests.support.desk import SERVE, WAIT, Jobs
-from tests.support.training import assert_same_weights, untrained_agent
+from tests.support.training import assert_same_weights, current_values, untrained_agent
 
 JOBS = "tests.support.desk:Jobs/two_stage"
 GROUP_SIZE = 2
@@ -74,13 +74,23 @@ def test_each_job_is_refunded_the_average_cost_of_its_group(network, monkeypatch
 
 @pytest.mark.parametrize("waits_from", [0, 25])
 def test_lambda_decays_once_for_each_job_however_many_waits_come_between(waits_from):
-    agent = untrained_agent(small_config(waits_from=waits_from, **{"agent_params.gae_lambda": 0.9}))
+    settings = {"agent_params.gae_lambda": 0.9, "agent_params.gamma": 0.97}
+    agent = untrained_agent(small_config(waits_from=waits_from, **settings))
     buffer = agent.model.rollout_buffer
 
-    for _ in range(2):
+    for _ in range(2):  # no episode ends in these
         agent.collect_rollout()
-        n_served = np.sum(buffer.is_played & (buffer.actions[..., -1] == SERVE))
-        assert buffer.gae_lambda ** buffer.is_played.sum() == pytest.approx(0.9**n_served)
+        jobs_per_step = np.mean(buffer.actions[..., -1] == SERVE)
+        assert (jobs_per_step < 1) == (waits_from == 0)
+
+        # The generalised advantage estimate by its definition (Schulman et al., 2016, equation 16).
+        values = np.vstack([buffer.values, current_values(agent)])
+        errors = buffer.rewards + 0.97 * values[1:] - values[:-1]
+        weights = (0.97 * 0.9**jobs_per_step) ** np.arange(N_STEPS)
+        advantages = np.array([weights[: N_STEPS - step] @ errors[step:] for step in range(N_STEPS)])
+
+        partners = np.arange(agent.config.train.n_envs) ^ 1
+        np.testing.assert_allclose(buffer.advantages, advantages - advantages[:, partners], atol=1e-3)
 
 
 def test_a_dead_end_is_refunded_as_much_work_as_a_whole_plan():

@@ -19,6 +19,7 @@ from allocenv.agents.training.validation import Validation
 from allocenv.agents.two_stage.episode_groups import GroupVecEnv, mean_of_others
 from allocenv.core.arrays import named_arrays
 from allocenv.problems.registry import REGISTRY
+from tests.support.training import current_values
 
 N_ENVS = 6
 GROUP_SIZE = 3
@@ -67,12 +68,6 @@ def agent_after_a_rollout(config):
     agent = build_agent(config, config.make_problem(), Logger(None, []))
     agent.collect_rollout()
     return agent
-
-
-def current_values(agent):
-    """Return the critic's value of each row's current observation."""
-    obs = {name: torch.from_numpy(array) for name, array in agent.env.observe().items()}
-    return agent.model.policy.predict_values(obs).detach().numpy()
 
 
 def advantages_of_one_episode(rewards, values, final_value, gae_lambda):

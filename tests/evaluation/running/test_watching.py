@@ -244,6 +244,11 @@ def test_an_agent_that_fails_gets_one_line():
         allocenv.watch("budget", agent, **SMALL_PARAMS["budget"])
 
 
+def test_an_agent_alone_is_asked_for_its_problem():
+    with pytest.raises(allocenv.UserError, match="Name the problem first"):
+        allocenv.watch(allocenv.load("budget_two_stage"))
+
+
 def test_several_problems_are_refused():
     with pytest.raises(allocenv.UserError, match="Name one run or problem"):
         allocenv.watch(["vm", "task"])

@@ -2,6 +2,7 @@
 
 import numpy as np
 import pytest
+import torch
 
 from allocenv.tools.budget.trainers.advantages import group_advantages
 from allocenv.tools.budget.trainers.trl import weighted_rewards
@@ -53,3 +54,12 @@ def test_the_lists_of_the_guides_loop_are_accepted():
     result = group_advantages([4, 4, 2, 2], [0, 1, 1, None], "none")
 
     assert result.advantages.tolist() == [-0.5, 0.5, 0.0, 0.0]
+
+
+@pytest.mark.parametrize("options", [{"dtype": torch.bfloat16}, {"requires_grad": True}], ids=str)
+def test_any_tensor_is_taken(options):
+    rows, rewards = [4, 4, 9, 9, 9], [0.0, 1.0, 1.0, 0.5, 0.0]
+
+    result = group_advantages(torch.tensor(rows), torch.tensor(rewards, **options))
+
+    np.testing.assert_array_equal(result.advantages, group_advantages(rows, rewards).advantages)
