@@ -93,6 +93,8 @@ def ray_pool(
     """
     with ray_connection(address, cpus) as ray:
         ray.util.remove_placement_group(reserve_cpus(1, "a worker"))  # return once a CPU is free
+        if node_check.shared_entry is not None:  # the workers will write there, so a refusal must come first
+            node_check.validate_all_nodes()
         yield _RayPool(ray, job, node_check)
 
 

@@ -4,7 +4,6 @@ A process holds a lock on each trial that it has claimed, also while a worker on
 several commands can share a search, and the trials of a command that was killed are free to be resumed.
 """
 
-from collections.abc import Callable
 from dataclasses import asdict, replace
 from pathlib import Path
 
@@ -68,18 +67,14 @@ class Journal:
             suggestions = {key: search_range.suggest(trial, key) for key, search_range in ranges.items()}
             return Trial(number, RUNNING, values=own_values(self._config) if number == 0 else suggestions)
 
-    def pruning_rule(self, number: int) -> Callable[[int, float], bool]:
-        """Return a function that records a trial's cost at a step, and returns whether the trial should end there."""
+    def should_prune(self, number: int, step: int, cost: float) -> bool:
+        """Record a trial's cost at a step, and return whether the trial should end there."""
+        if step in self._study.get_trials(deepcopy=False)[number].intermediate_values:
+            return False  # a trial that was killed repeats the steps since its last checkpoint
+
         trial = self._optuna_trial(number)
-        recorded_steps = self._study.trials[number].intermediate_values
-
-        def should_prune(step: int, cost: float) -> bool:
-            if step in recorded_steps:  # a trial that was killed repeats the steps since its last checkpoint
-                return False
-            trial.report(cost, step)
-            return number > 0 and trial.should_prune()  # the winner is compared with the config at its full length
-
-        return should_prune
+        trial.report(cost, step)
+        return number > 0 and trial.should_prune()  # the winner is compared with the config at its full length
 
     def record(self, trial: Trial) -> None:
         """Store the result of a claimed trial, and release it."""
