@@ -7,6 +7,7 @@ import numpy as np
 
 SIGNIFICANT_DIGITS = 4  # of a typical value
 MAX_DECIMALS = 8  # a number that needs more gets an exponent
+NOISE = 1e-6  # as a share of the last digit shown; equal values can have such a margin, from rounding
 
 
 def decimals_for(values: Iterable[float]) -> int:
@@ -37,3 +38,9 @@ def format_number(value: float, decimals: int, options: str = "") -> str:
     notation = f".{decimals}f" if decimals <= MAX_DECIMALS else f".{SIGNIFICANT_DIGITS - 1}e"
     is_zero = float(format(value, notation)) == 0  # a tiny negative number would print as -0.0
     return format(0.0 if is_zero else value, options + notation)
+
+
+def format_margin(margin: float, decimals: int) -> str:
+    """Return a text such as `± 1.2`, which is never rounded down to zero; nothing for no width, or an infinite one."""
+    last_digit = 10.0**-decimals
+    return f"± {format_number(max(margin, last_digit), decimals)}" if NOISE * last_digit < margin < math.inf else ""

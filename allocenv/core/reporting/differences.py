@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core.reporting.decimals import decimals_for, format_number
+from allocenv.core.reporting.decimals import decimals_for, format_margin, format_number
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.reporting.statistics import Interval
 from allocenv.core.types import Array
@@ -70,9 +70,9 @@ def format_difference(difference: Interval | float, baseline_cost: float) -> str
     size = scale * abs(difference.mean)
     decimals = decimals_for([size]) if not unit else 2 if size < 0.05 else 1
 
-    margin = f" ± {format_number(scale * difference.margin, decimals)}" if has_margin else ""
+    amount = f"{format_number(size, decimals)}{unit} {format_margin(scale * difference.margin, decimals)}".rstrip()
     mark = NOT_SIGNIFICANT if difference.low <= 0 <= difference.high else ""
-    return f"{format_number(size, decimals)}{unit}{margin} {'better' if difference.mean < 0 else 'worse'}{mark}"
+    return f"{amount} {'better' if difference.mean < 0 else 'worse'}{mark}"
 
 
 def format_objective(cost: float, objective: ObjectiveLabel) -> str:

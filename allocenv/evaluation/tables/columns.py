@@ -8,10 +8,9 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from allocenv.agents.training.summary import describe_earlier_checkpoints
-from allocenv.core.reporting.decimals import decimals_for, format_number
+from allocenv.core.reporting.decimals import decimals_for, format_margin, format_number
 from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.score import score_decimals
-from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, mean_gap, row_gaps, values_by_instance
 
@@ -67,7 +66,7 @@ def score_cell(summary: MethodSummary, results: ResultData) -> Cell:
         return Cell("score", NO_VALUE, math.nan)
 
     decimals = score_decimals(summary.score)
-    margin = "" if summary.method == results.naive else _margin_text(summary.score, decimals)
+    margin = "" if summary.method == results.naive else format_margin(summary.score.margin, decimals)
     return Cell("score", format_number(summary.score.mean, decimals), summary.score.mean, margin)
 
 
@@ -78,7 +77,7 @@ def objective_cell(summary: MethodSummary, results: ResultData) -> Cell:
 
     mean = results.objective_label.natural(summary.objective.mean)
     decimals = objective_decimals(results)
-    return Cell("objective", format_number(mean, decimals), mean, _margin_text(summary.objective, decimals))
+    return Cell("objective", format_number(mean, decimals), mean, format_margin(summary.objective.margin, decimals))
 
 
 def gap_cell(summary: MethodSummary, results: ResultData) -> Cell:
@@ -186,11 +185,6 @@ def without_constant_columns(rows: Sequence[Sequence[Cell]]) -> list[list[Cell]]
 def objective_decimals(results: ResultData) -> int:
     """Return the number of decimals with which all objectives of a table are shown."""
     return decimals_for(row.objective for row in results.rows)
-
-
-def _margin_text(interval: Interval, decimals: int) -> str:
-    """Return half the width of an interval; nothing if it has no width, or no ends."""
-    return f"± {format_number(interval.margin, decimals)}" if 0 < interval.margin < math.inf else ""
 
 
 def _seconds_text(seconds: float) -> str:

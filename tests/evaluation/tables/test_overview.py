@@ -53,7 +53,7 @@ def test_each_agent_has_a_row_in_which_every_difference_has_a_word():
 def test_the_pretrained_agent_has_a_column_beside_the_users():
     results = results_of("vm", greedy=6 * [4], rule=6 * [2], mine=6 * [2.0006], two_stage=6 * [1])
 
-    assert lines_of(together(results))[2] == "vm cost ↓ 4.000 2.000 2.001 50.0% better 0.03% ± 0.00 worse 1.000"
+    assert lines_of(together(results))[2] == "vm cost ↓ 4.000 2.000 2.001 50.0% better 0.03% worse 1.000"
 
 
 def test_only_a_problem_with_the_users_data_gets_advice():
