@@ -72,7 +72,11 @@ class Scene:
         row = self.rows[0]
         chart = ObjectiveChart(self.lines, self.objective, spec_of(self.runner.problem).report.clock.unit)
         title = f"{self._name_of(row)} on {row.instance}; {self.origin}"
-        shown = {round(fraction * (len(self.lines[0].times) - 1)) for fraction in fractions}
+
+        # Most pictures are empty until the problem's clock has moved, so no frame comes before that.
+        times = self.lines[0].times
+        earliest = int(np.argmax(times > times[0]))
+        shown = {max(round(fraction * (len(times) - 1)), earliest) for fraction in fractions}
 
         for index, moment in zip(range(max(shown) + 1), moments_of(self.runner, row), strict=False):
             if index in shown:

@@ -129,6 +129,7 @@ def test_a_baseline_without_a_valid_episode_is_left_out():
 @pytest.mark.parametrize("name", built_in_names())
 def test_the_picture_and_the_chart_of_every_problem_move_on_in_each_frame(name, titles, charts):
     small_params = SMALL_PARAMS | {"vm": {"max_moves": 4}}  # on a few machines, greedy hardly moves
+    small_params["budget/rounds"] = SMALL_PARAMS["budget/rounds"] | {"updates": 6}  # only an update changes its picture
     animation = allocenv.watch(name, params=small_params[split_form(name)[0]])
 
     assert titles[0].startswith("The pretrained agent on ")
@@ -137,6 +138,10 @@ def test_the_picture_and_the_chart_of_every_problem_move_on_in_each_frame(name, 
         assert all(np.abs(before - after).max() > 100 for before, after in pairwise(frames))
 
     (chart,) = charts
+    shown_times = [time for time, _ in chart.moments]
+    assert shown_times[0] > chart.lines[0].times[0]  # until then, most pictures are empty
+    assert shown_times[-1] == chart.lines[0].times[-1]
+
     assert [line.style for line in chart.lines] == [AGENT_LINE, HEURISTIC_LINE, NAIVE_LINE]
     for line in chart.lines:
         method, _, result = line.label.partition(": ends at ")
@@ -159,6 +164,13 @@ def test_the_cursor_stands_at_the_moment_that_the_picture_shows(name, metric, ch
 
     assert len(set(pictured)) > 1
     assert charts[0].moments == pictured
+
+
+@pytest.mark.slow
+def test_an_episode_with_fewer_decisions_than_frames_opens_after_the_first(charts):
+    allocenv.watch("vm", frames=21, n_pms=8, max_moves=2)
+
+    assert [n_moves for n_moves, _ in charts[0].moments] == [1, 2]
 
 
 @pytest.mark.slow
