@@ -14,6 +14,7 @@ from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.problems.registry import REGISTRY
 from allocenv.problems.storage.instances.sources import find_trace
+from benchmarks.clusters import changing
 from benchmarks.leaderboard import run as leaderboard
 from benchmarks.pages import knapsack_claim, online_agents, overviews, readme_table, recorded_systems
 from benchmarks.pages.marks import ROOT, STORED, problem_pages, replace_table
@@ -67,7 +68,7 @@ def test_every_table_has_its_results():
     marked_names = re.findall(r"<!-- (\S+):start -->", PROBLEM_PAGES)
 
     assert sorted(marked_names) == sorted(
-        [*table_names(), *smollm.tables(), online_agents.NAME, knapsack_claim.TABLE_NAME]
+        [*table_names(), *smollm.tables(), online_agents.NAME, knapsack_claim.TABLE_NAME, changing.TABLE_NAME]
     )
     assert "vm-instances" in marked_names
 
