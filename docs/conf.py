@@ -63,7 +63,8 @@ NAVIGATION = {
     ],
     "How-to guides": [
         *pages("how_to", "train", "monitor", "load", "evaluate", "deploy", "change_one_thing", "own_network"),
-        *pages("how_to", "benchmark", "benchmark_files", "recorded_data", "fast_problems", "ray", "compile"),
+        *pages("how_to", "benchmark", "benchmark_files", "recorded_data", "second_cost", "fast_problems"),
+        *pages("how_to", "ray", "compile"),
     ],
     "Results": [
         "docs/results/README",

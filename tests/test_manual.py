@@ -81,6 +81,7 @@ RUN_ELSEWHERE = {
     "docs/how_to/fast_problems.md": "agents/test_own_problem.py",
     "docs/how_to/recorded_data.md": "test_own_instances.py",
     "docs/how_to/deploy.md": "evaluation/test_online_problems.py",
+    "docs/how_to/second_cost.md": "test_second_cost.py",
     "docs/how_to/change_one_thing.md": "test_change_one_thing.py",
     "docs/reference/problems.md": "agents/test_own_problem.py",
     "docs/reference/environments.md": "test_manual.py",
