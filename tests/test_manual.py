@@ -4,6 +4,7 @@ import pkgutil
 import re
 import shlex
 import subprocess
+from dataclasses import fields
 from functools import partial
 from pathlib import Path
 
@@ -12,6 +13,7 @@ import pytest
 
 import allocenv
 from allocenv import api
+from allocenv.agents.config import RunConfig
 from allocenv.agents.engines import run_names
 from allocenv.evaluation.suite.tasks import VERSION
 from allocenv.problems.registry import REGISTRY
@@ -166,3 +168,15 @@ def test_every_problem_has_the_modules_that_the_tour_names(problem):
 def test_the_pages_name_the_version_of_the_benchmark_that_its_tables_print():
     assert f"defines version {VERSION}" in (DOCS / "reference" / "benchmark.md").read_text("utf-8")
     assert f"on version {VERSION} of" in (DOCS / "results" / "leaderboard.md").read_text("utf-8")
+
+
+def test_our_side_of_the_table_for_users_of_rl_zoo_exists(succeeds):
+    section = (DOCS / "how_to" / "train.md").read_text("utf-8").partition("## If you know RL Zoo")[2]
+    ours = " ".join(re.findall(r"^\|.*\| (.*) \|$", section, re.M))
+
+    help_texts = "".join(succeeds(command, "--help") for command in set(re.findall(r"`allocenv (\w+)", ours)))
+    assert set(re.findall(r"--\w+", ours)) <= set(re.findall(r"--\w+", help_texts))
+
+    keys = re.findall(r"\btrain\.(\w+)", ours)
+    assert keys
+    assert set(keys) <= {field.name for field in fields(RunConfig.load("vm/ppo").train)}
