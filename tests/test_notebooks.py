@@ -15,6 +15,8 @@ MAX_BYTES = 300_000
 MAX_ANIMATION_BYTES = 600_000
 ANIMATION = re.compile(r"data:image/gif;base64,[\w+/=]+")
 LOCAL_PATH = re.compile(r"(?<!\w)/(home|Users|root|tmp|var|work)/")
+ZERO_MARGIN = re.compile(r"± 0(\.0+)?(?![.\d])")
+DIFFERENCE = re.compile(r"\d%? (?:better|worse)(\*?)(?! than)")  # the star marks one that is not significant
 
 
 def cells(path, kind):
@@ -64,3 +66,31 @@ def test_only_public_names_are_used(path):
 def test_each_notebook_is_in_the_readme():
     readme = (FOLDER.parent / "README.md").read_text("utf-8")
     assert [path.name for path in NOTEBOOKS if f"(notebooks/{path.name})" not in readme] == []
+
+
+def printed_texts(path):
+    outputs = [output for cell in cells(path, "code") for output in cell["outputs"]]
+    return ["".join(output.get("text") or output["data"].get("text/plain", "")) for output in outputs]
+
+
+@pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: path.stem)
+def test_no_interval_is_zero(path):
+    assert [text for text in printed_texts(path) if ZERO_MARGIN.search(text)] == []
+
+
+@pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: path.stem)
+def test_each_comparison_has_a_significant_difference(path):
+    for text in printed_texts(path):
+        marks = DIFFERENCE.findall(text)
+        assert not marks or not all(marks), text
+
+
+def test_the_quickstart_trains_with_stable_baselines3_and_opens_tensorboard_on_its_log():
+    code, prose = (
+        "".join("".join(cell["source"]) for cell in cells(NOTEBOOKS[0], kind)) for kind in ("code", "markdown")
+    )
+    (folder,) = re.findall(r'tensorboard_log="(\w+)"', code)
+
+    assert "from stable_baselines3 import PPO" in code
+    assert "model.learn(" in code
+    assert f"%tensorboard --logdir {folder}\n" in prose
