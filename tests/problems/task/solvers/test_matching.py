@@ -18,6 +18,7 @@ from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.matching import MatchingPolicy
 from allocenv.problems.task.state import OPEN
 from benchmarks.pages.scarce_fleet import delivery_day
+from tests.reference.matching_reference import Round
 
 
 def plain_problem(instance, **params):
@@ -28,6 +29,16 @@ def play(instance, **params):
     (episode,) = rollout(plain_problem(instance, **params), [instance], MatchingPolicy())
     assert episode.valid
     return episode
+
+
+def finish_times(instance, **params):
+    """Return when each task is done, which is infinite for those that never are."""
+    batch = Batch(plain_problem(instance, **params), 1)
+    batch.load([instance])
+    policy = MatchingPolicy()
+    while not batch.state.model.is_over[0]:
+        batch.step(policy(batch))
+    return batch.state.model.done_at[0, : instance.n_tasks].tolist()
 
 
 def on_a_line(entity_xs, task_xs, **fields):
@@ -88,29 +99,28 @@ def random_instance(rng):
     )
 
 
-def best_pairs(instance, params, now, open_tasks, fleet):
-    """Try all assignments, given when and where each entity is free. Return the best one's (entity, task)."""
-
-    def rate(entity, task):
-        free_at, place = fleet[entity]
-        dx, dy = instance.task_xy[task] - place
-        finish = max(free_at, now) + (abs(dx) + abs(dy)) / params.speed + instance.work[task]
-        value = instance.value[task] * params.decay ** max(finish - instance.arrival[task] - params.grace, 0)
-        cost = instance.cost[entity] + (instance.rate[entity] + instance.task_rate[task]) / 2 * math.hypot(dx, dy)
-        is_allowed = all(instance.ability[entity] >= instance.need[task]) and finish <= params.horizon
-        return is_allowed * (value - cost) / (finish - now)
-
-    choices = itertools.permutations([*open_tasks, *[None] * len(fleet)], len(fleet))
-    plans = [[(entity, task) for entity, task in enumerate(tasks) if task is not None] for tasks in set(choices)]
-    plans = [plan for plan in plans if all(rate(*pair) > 0 for pair in plan)]
-    return max(plans, key=lambda plan: sum(rate(*pair) for pair in plan))
+def specialists_instance(rng):
+    """Return a day with five entities of two kinds, whose tasks need one to three of them."""
+    n_entities, n_tasks = 5, 7
+    return build_instance(
+        cost=rng.uniform(0, 4, n_entities),
+        ability=np.eye(2)[[0, 0, 0, 1, 1]],
+        value=rng.uniform(1, 15, n_tasks),
+        need=np.array([[1, 0], [0, 1], [2, 0], [1, 1], [2, 1], [0, 3]])[rng.integers(6, size=n_tasks)],
+        slots=n_tasks,
+        xy=rng.uniform(0, 5, (n_entities, 2)),
+        task_xy=rng.uniform(0, 5, (n_tasks, 2)),
+        work=rng.uniform(1, 8, n_tasks),
+        arrival=rng.uniform(0, 20, n_tasks),
+    )
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("make_instance", [random_instance, specialists_instance])
 @settings(max_examples=20)
 @given(seed=st.integers(0, 2**20))
-def test_each_round_sends_the_free_entities_of_the_best_of_all_assignments(seed):
-    instance = random_instance(np.random.default_rng(seed))
+def test_each_round_sends_the_free_teams_of_the_best_of_all_assignments(make_instance, seed):
+    instance = make_instance(np.random.default_rng(seed))
     problem = plain_problem(instance, decay=0.95, grace=4.0, speed=1.5, horizon=35.0)
     params = problem.params_of(instance)
     batch = Batch(problem, 1)
@@ -120,18 +130,16 @@ def test_each_round_sends_the_free_entities_of_the_best_of_all_assignments(seed)
 
     while not state.is_over[0]:
         now = state.now[0]
-        pairs = best_pairs(instance, params, now, state.bin_task[0, state.phase[0] == OPEN].tolist(), fleet)
-        expected = [(entity, task) for entity, task in pairs if fleet[entity][0] <= now]
+        expected = Round(instance, params, now, fleet).departures(state.bin_task[0, state.phase[0] == OPEN].tolist())
 
-        sent = []
+        joined = []
         while tuple(action := policy(batch)[0].tolist()) != problem.noop_action:
-            entity, task_bin = action
+            joined.append(action)
             batch.step(np.array([action], np.int32))
-            task = state.bin_task[0, task_bin]
-            sent.append((entity, task))
-            fleet[entity] = (state.finish_time[0, task_bin], instance.task_xy[task])
 
-        assert sent == expected
+        assert [(entity, state.bin_task[0, task_bin]) for entity, task_bin in joined] == expected
+        for entity, task_bin in joined:
+            fleet[entity] = (state.finish_time[0, task_bin], state.bin_xy[0, task_bin].copy())
         batch.step(np.array([action], np.int32))
 
 
@@ -144,18 +152,74 @@ def test_it_plays_each_row_of_a_batch_as_it_would_alone():
     assert [episode.cost for episode in together] == [play(instance, decay=0.95).cost for instance in instances]
 
 
+# Teams
+
+
+def test_a_free_member_waits_for_its_busy_partner():
+    instance = on_a_line([0, 0], [0, 0, 0], need=[[1], [2], [1]], value=[10, 100, 10], work=5, arrival=[0, 1, 1])
+
+    assert finish_times(instance) == [5, 10, 15]
+
+
+@pytest.mark.parametrize(
+    ("need", "cost", "owner"),
+    [([1, 2], 0, -1), ([1, 1], 1000, -1), ([1, 1], 0, 1)],
+    ids=["too few", "too expensive", "the owner"],
+)
+def test_a_valuable_team_that_never_fills_starves_no_other_team(need, cost, owner):
+    abilities = [[1, 0], [0, 1], [1, 0]]
+    fields = {"ability": abilities, "cost": [0, cost, 0], "need": [need, [2, 0]], "owner": [owner, -1]}
+
+    assert finish_times(on_a_line([0, 0, 0], [0, 0], value=[100, 1], work=5, **fields)) == [math.inf, 5]
+
+
+def test_two_teams_that_each_want_the_nearer_half_of_the_fleet_take_turns():
+    instance = on_a_line([0, 10], [1, 9], need=[[2], [2]], value=[11, 10], work=1)
+
+    assert finish_times(instance) == [10, 19]
+
+
+@pytest.mark.parametrize(("value", "n_done"), [(8, 1), (6, 0)])
+def test_a_cheap_member_makes_up_for_an_expensive_one_only_if_the_team_is_profitable(value, n_done):
+    instance = on_a_line([5, 0, 0], [0], cost=[1, 6, 6], need=[[2]], value=[value], work=1)
+
+    episode = play(instance)
+
+    assert (episode.metrics["done"], episode.metrics["cost"]) == (n_done, 7 * n_done)
+
+
+@pytest.mark.slow
+@settings(max_examples=50)
+@given(seed=st.integers(0, 2**20))
+def test_without_decay_exactly_the_tasks_with_a_profitable_team_are_done(seed):
+    instance = specialists_instance(np.random.default_rng(seed))
+    teams = [np.array(team) for team in itertools.product([False, True], repeat=instance.n_entities)]
+
+    is_profitable = [
+        any(all(instance.ability[team].sum(axis=0) >= need) and instance.cost[team].sum() < value for team in teams)
+        for need, value in zip(instance.need, instance.value, strict=True)
+    ]
+
+    assert np.isfinite(finish_times(instance, horizon=1000.0)).tolist() == is_profitable
+
+
+# Where it is offered
+
+
 @pytest.mark.parametrize("action", ["team", "member", "entity"])
 @pytest.mark.parametrize(
-    ("need", "is_offered"), [(1, True), (2, False), (3, True)], ids=["single", "team", "impossible"]
+    ("ability", "need", "is_offered"),
+    [(2, 2, True), (1, 2, True), (2, 3, False), (2, 4, True)],
+    ids=["single", "specialists", "other team", "impossible"],
 )
-def test_it_is_offered_unless_a_task_takes_a_team(need, is_offered, action):
-    instance = on_a_line([0, 0], [0, 0], need=[[1], [need]])
+def test_it_is_offered_unless_a_task_takes_a_team_of_others_than_specialists(ability, need, is_offered, action):
+    instance = on_a_line([0, 0], [0, 0], ability=[[1], [ability]], need=[[1], [need]])
 
     assert ("matching" in solvers_of(TaskAllocation.on(instance, preset="plain", action=action))) == is_offered
 
 
 def test_elsewhere_it_is_refused_with_the_reason():
-    with pytest.raises(allocenv.UserError, match="matching works only on days in which one entity is enough"):
+    with pytest.raises(allocenv.UserError, match=r"matching works only on days .* one unit of one ability, since"):
         allocenv.evaluate("task", against="matching", limit=1)
 
 
