@@ -1,5 +1,6 @@
 """Verdicts away from the default parameters: the reference's rivals, cautions, and the cost of large instances."""
 
+import json
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -77,6 +78,8 @@ def test_emptying_machines_has_a_heuristic_to_compare_with():
         ("storage", {"devices": "H,M,L_SSD", "max_requests": 1200}, "was trained with 2 devices, not 3"),
         ("storage/migration", {"devices": "H,L", "max_requests": 1200}, "was trained with SSDs only"),
         ("task", {"preset": "electric"}, "was trained on the preset rbf, not on electric"),
+        ("task", {"horizon": 35.0}, "was trained with horizon=100, and may wait too long with horizon=35"),
+        ("task", {"horizon": 80.0}, None),
         ("storage", {"devices": "H,L", "max_requests": 1200}, None),
         ("task", {"n_tasks": 5}, None),
     ],
@@ -85,6 +88,19 @@ def test_a_pretrained_agent_outside_its_training_gets_a_caution(problem, params,
     found = [str(note) for note in cautions(evaluate(problem, "pretrained", **params)) if "trained" in note.text]
 
     assert [caution in note for note in found] == ([True] if caution else [])
+
+
+@pytest.mark.parametrize(
+    ("training_params", "is_cautioned"),
+    [({}, True), ({"horizon": 40.0}, False), ({"preset": "rbf", "source": "days"}, False)],
+    ids=["the default", "a similar horizon", "unknown files"],
+)
+def test_a_short_horizon_in_a_file_is_compared_with_that_of_the_training(training_params, is_cautioned, tmp_path):
+    file = tmp_path / "day.json"
+    file.write_text(json.dumps({"preset": "rbf", "horizon": 35, "entities": [{}], "tasks": [{}]}))
+    problem = allocenv.make_problem("task", source=str(file))
+
+    assert ("horizon=35" in spec_of(problem).report.outside_training(problem, training_params)) == is_cautioned
 
 
 @pytest.mark.parametrize(("step_limit", "is_cut"), [(10, True), (3000, False)])
