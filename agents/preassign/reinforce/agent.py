@@ -4,7 +4,9 @@
 2. Their inputs relate each entity to the team that it would join (`inputs.py`).
 3. A profitable team waits unless its net value exceeds a learned price (`waiting.py`).
 
-In addition, the raw inputs are standardised, and a team drops the members that it can spare.
+Two rules, which are ours too and tuned by hand, prepare it for heavier loads than it is trained on: the price fades as
+the queue of tasks grows, and training charges for travel time. In addition, the raw inputs are standardised, and a team
+drops the members that it can spare.
 
 `network.py` decides a round with the stages of `stages.py`, whose single choices are in `choices.py`.
 

@@ -17,7 +17,7 @@ from allocenv.agents.preassign.reinforce.choices import GREEDY
 from allocenv.agents.preassign.reinforce.learner import Learner
 from allocenv.agents.preassign.reinforce.network import ReinforceNetwork
 from allocenv.agents.preassign.reinforce.stages import assign_candidates, select_teams
-from allocenv.agents.preassign.reinforce.waiting import N_PRICE_TERMS, perturbation_basis, price_step
+from allocenv.agents.preassign.reinforce.waiting import N_PRICE_TERMS, perturbation_basis, price_step, price_terms
 from allocenv.agents.training.loop import QUIET, train
 from allocenv.core.batch import Batch
 from allocenv.evaluation.files.result_files import read_results
@@ -154,6 +154,30 @@ def test_a_profitable_team_waits_for_its_price_until_time_runs_out(first_rounds)
     assert (greedy_attempt(network, last_chance, constant_price=100.0).assignment != NO_TASK).any()
 
 
+def test_the_price_fades_as_the_queue_grows():
+    prices = []
+    for n_tasks in (5, 10, 45, 90):
+        batch = Batch(make_problem("task", action="entity", n_tasks=n_tasks), 1)
+        batch.reset(0)
+        rounds = RawObservation(as_dict(batch.observe())).rounds(np.arange(1))
+        prices.append(greedy_attempt(network_for(rounds), rounds).price_terms[:, 0].mean())
+
+    assert prices[0] == prices[1] == 1.0
+    assert 0.0 < prices[2] < 1.0
+    assert prices[3] == 0.0
+
+
+def test_the_price_does_not_depend_on_travel_so_it_cannot_change_what_the_stages_learn(first_rounds):
+    network = network_for(first_rounds)
+    uniforms = np.full(first_rounds.fits.shape[:2], GREEDY)
+    candidate_for, _ = assign_candidates(network.assign, first_rounds, uniforms)
+    teams, _ = select_teams(network.select, first_rounds, candidate_for, uniforms)
+
+    slower_teams = teams._replace(arrival=teams.arrival + 0.1)
+
+    np.testing.assert_array_equal(price_terms(first_rounds, slower_teams), price_terms(first_rounds, teams))
+
+
 def test_a_negative_price_does_not_send_an_unprofitable_team(first_rounds):
     first_rounds.tasks[..., 0] = 0.0
 
@@ -199,8 +223,15 @@ def probability_of(assignment, network, rounds):
         (round_without_travel([0.1, 0.1], [[1, 1], [0, 1]], [1, 1], [[1, 1], [0, 1]]), [0, 1]),
         # Each entity can do the task alone, and the second is the cheapest.
         (round_without_travel([0.5, 0.1, 0.3], [[1, 1]] * 3, [1], [[1, 1]]), [NO_TASK, 0, NO_TASK]),
+        # The second is a little more expensive than the others, but much nearer.
+        (
+            round_without_travel([0.1, 0.15, 0.1], [[1, 1]] * 3, [1], [[1, 1]])._replace(
+                travel=np.array([[[0.1], [0.0], [0.1]]], np.float32)
+            ),
+            [NO_TASK, 0, NO_TASK],
+        ),
     ],
-    ids=["stage one", "stage two"],
+    ids=["stage one", "stage two", "travel"],
 )
 def test_each_stage_learns_its_best_choice(rounds, best_assignment):
     network = network_for(rounds)
@@ -276,3 +307,11 @@ def test_the_pretrained_agent_beats_the_stored_results_of_the_genetic_algorithm(
     earned = earned_by_policy(problem, instances, allocenv.load("task_preassign").policy(problem))
 
     assert earned.mean() > np.mean(genetic) + 3
+
+
+@pytest.mark.slow
+def test_the_pretrained_agent_beats_the_rule_rate_with_twice_the_tasks():
+    results = allocenv.evaluate("task", against="preassign,rate", limit=8, n_tasks=60, progress=False)
+
+    earned = results.to_pandas().objective
+    assert earned["preassign"] > 1.03 * earned["rate"]
