@@ -4,6 +4,7 @@
 
 The runs are kept in FOLDER, and finished ones are reused. All tables together take about 20 minutes on one core.
 The results of `round_genetic` are read from benchmarks/results/task-members.
+The tables `seeds` and `generalisation` need the paper's data, which `allocenv data get` downloads.
 """
 
 import argparse
@@ -30,6 +31,8 @@ from allocenv.core.solving.rollout import rollout
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.text import markdown_grid
+from allocenv.problems.task.instance import TaskInstance, build_instance
+from allocenv.problems.task.paper.published import read_presets
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.genetic import GeneticPolicy
 from allocenv.problems.task.solvers.rounds import NO_SITUATION, Rounds, RoundTracker
@@ -37,16 +40,21 @@ from allocenv.problems.task.state import CLOSED
 from benchmarks.pages.marks import STORED
 
 MODULE = "benchmarks.learning.preassign"
-SEEDS = (46469, 46470, 46471)  # counted up from 0xb585, the start of the hash of the commit that fixed the recipe
+SEEDS = (50158, 50159, 50160)  # counted up from 0xc3ee, the start of the hash of the commit that fixed the recipe
 N_INSTANCES = 40
-FLEET_SIZES = (30, 60, 100, 200)
-N_FLEET_INSTANCES = 32
+N_SETTING_INSTANCES = 32
 ABLATION_EPISODES = 512  # a third of the usual training
 
 N_MARGIN_INSTANCES = 20  # each takes several seconds
 MARGIN = 0.15  # the best of four from 0 to 0.35, on eight validation instances
 FADE_START = 0.6  # fractions of the horizon between which the margin falls to zero
 FADE_END = 0.9
+
+#: Each interface, its pretrained agents, and the rules among which the best is their reference.
+CONTESTS = (
+    ("entity", ("preassign",), ("greedy", "tuned_patience", "rate", "rate_margin")),
+    ("team", ("two_stage", "members"), ("greedy", "patience", "tuned_patience", "linear_cma")),
+)
 
 Table = tuple[list[str], list[list[str]]]
 
@@ -215,23 +223,60 @@ def seeds_table(folder: Path) -> Table:
     runs = {str(seed): trained(folder / "preassign", "preassign", seed) for seed in SEEDS}
     on_test = evaluate(runs)
     on_published = evaluate(runs, instances="published", mode="paper")
+    under_load = evaluate(runs, ["rate"], limit=N_INSTANCES, n_tasks=60)
 
     rows = []
     for seed in runs:
         lead = difference_text(on_test[seed][:N_INSTANCES], stored_genetic())
-        rows.append([seed, mean_text(on_test[seed]), lead, f"{on_published[seed].mean():.1f}"])
-    return ["seed", "200 test instances", "the first 40, vs. round_genetic", "the published instance"], rows
+        lead_under_load = difference_text(under_load[seed], under_load["rate"])
+        rows.append([seed, mean_text(on_test[seed]), lead, lead_under_load, f"{on_published[seed].mean():.1f}"])
+    return ["seed", "200 instances", "40, vs. round_genetic", "60 tasks, vs. rate", "published instance"], rows
 
 
-def sizes_table(folder: Path) -> Table:
-    methods = ["greedy", "tuned_patience", "preassign"]
+def paper_instances(fleet_name: str, tasks_name: str) -> list[TaskInstance]:
+    """Return instances with a fleet and a list of tasks from the paper's code, which open in random orders."""
+    lists = read_presets()["rbf"]
+    fleet, tasks, cells = (np.array(lists[name], float) for name in (fleet_name, tasks_name, "task_cells"))
+    start = np.full((len(fleet), 2), lists["grid"] // 2)
+    rng = np.random.default_rng(SEEDS[0])
+
+    return [
+        build_instance(
+            cost=fleet[:, 0],
+            ability=fleet[:, 1:],
+            value=tasks[order, 0],
+            need=tasks[order, 1:],
+            slots=lists["slots"],
+            xy=start,
+            task_xy=cells[order],
+        )
+        for order in (rng.permutation(len(tasks)) for _ in range(N_SETTING_INSTANCES))
+    ]
+
+
+def generalisation_table(folder: Path) -> Table:
+    settings: dict[str, dict[str, Any]] = {
+        "none": {},
+        "paper's other fleet": {"instances": paper_instances("alt_agents_100", "tasks")},
+        "paper's other tasks": {"instances": paper_instances("agents", "alt_tasks")},
+        "half the entities": {"n_entities": 30},
+        "twice the size": {"n_entities": 120, "n_slots": 10, "n_tasks": 60},
+        "twice the load": {"n_tasks": 60},
+        "horizon of 35": {"horizon": 35.0},
+    }
 
     rows = []
-    for n_entities in FLEET_SIZES:
-        earned = evaluate({}, methods, limit=N_FLEET_INSTANCES, n_entities=n_entities)
-        lead = difference_text(earned["preassign"], earned["tuned_patience"])
-        rows.append([str(n_entities), *(f"{earned[name].mean():.1f}" for name in methods), lead])
-    return ["entities", *methods, "preassign vs. tuned_patience"], rows
+    for name, options in settings.items():
+        row = [name]
+        for action, agents, rules in CONTESTS:
+            results = allocenv.evaluate(
+                "task", against=[*agents, *rules], limit=N_SETTING_INSTANCES, action=action, **options
+            )
+            earned = net_values(results)
+            best_rule = max((earned[rule] for rule in rules), key=np.mean)
+            row += [f"{best_rule.mean():.1f}", *(difference_text(earned[agent], best_rule) for agent in agents)]
+        rows.append(row)
+    return ["change", "own teams", "preassign", "proposed teams", "two_stage", "members"], rows
 
 
 def ablations_table(folder: Path) -> Table:
@@ -259,7 +304,7 @@ TABLES = {
     "methods": methods_table,
     "seeds": seeds_table,
     "margin": margin_table,
-    "sizes": sizes_table,
+    "generalisation": generalisation_table,
     "ablations": ablations_table,
 }
 
