@@ -92,8 +92,13 @@ def test_a_pretrained_agent_outside_its_training_gets_a_caution(problem, params,
 
 @pytest.mark.parametrize(
     ("training_params", "is_cautioned"),
-    [({}, True), ({"horizon": 40.0}, False), ({"preset": "rbf", "source": "days"}, False)],
-    ids=["the default", "a similar horizon", "unknown files"],
+    [
+        ({}, True),
+        ({"horizon": 40.0}, False),
+        ({"action": "entity"}, False),
+        ({"preset": "rbf", "source": "days"}, False),
+    ],
+    ids=["the default", "a similar horizon", "pre-assign", "unknown files"],
 )
 def test_a_short_horizon_in_a_file_is_compared_with_that_of_the_training(training_params, is_cautioned, tmp_path):
     file = tmp_path / "day.json"
