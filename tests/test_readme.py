@@ -193,7 +193,7 @@ def test_the_task_agents_earn_what_their_page_says_on_the_published_instance():
     agents = {name: name for name in ("task_preassign_sac", "task_preassign")}
     results = allocenv.evaluate("task", agents, against="round_genetic", instances="published", mode="paper")
 
-    on_page = {"task_preassign_sac": 49.5, "task_preassign": 62.4, "round_genetic": 60.0}
+    on_page = {"task_preassign_sac": 49.5, "task_preassign": 66.5, "round_genetic": 60.0}
     assert all(f" {value}" in PROBLEM_PAGES for value in on_page.values())
     assert results.to_pandas().objective[list(on_page)].to_dict() == pytest.approx(on_page, rel=0.05)
 

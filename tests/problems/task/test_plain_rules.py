@@ -425,8 +425,8 @@ def test_no_episode_beats_the_bound(preset):
 
 @pytest.mark.data
 @pytest.mark.slow
-def test_on_san_francisco_greedy_and_the_agent_tie_with_nearest():
-    results = evaluate("san_francisco", "nearest,greedy,two_stage")
+def test_on_san_francisco_greedy_matching_and_the_agent_tie_with_nearest():
+    results = evaluate("san_francisco", "nearest,greedy,matching,two_stage")
 
     def minutes(method):
         """Return the response time that would earn as much as the method, if all calls had it."""
@@ -438,7 +438,7 @@ def test_on_san_francisco_greedy_and_the_agent_tie_with_nearest():
     assert list(results.instance_by_label) == [f"2020-04-{day:02}" for day in range(2, 14)]
     assert all(row.metrics["undone"] == 0 for row in results.rows)
     assert minutes("nearest") == pytest.approx(2.03, abs=0.05)
-    assert max(minutes("greedy"), minutes("two_stage")) <= minutes("nearest") + 0.1
+    assert max(minutes("greedy"), minutes("matching"), minutes("two_stage")) <= minutes("nearest") + 0.1
 
 
 # Short days
