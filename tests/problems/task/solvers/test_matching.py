@@ -188,6 +188,13 @@ def test_a_cheap_member_makes_up_for_an_expensive_one_only_if_the_team_is_profit
     assert (episode.metrics["done"], episode.metrics["cost"]) == (n_done, 7 * n_done)
 
 
+def test_no_team_is_sent_whose_slowest_member_turns_it_into_a_loss():
+    """The near entity would be worth its cost, if the task did not have to wait for a far partner."""
+    instance = on_a_line([0, 10, 10], [0], cost=[3, 0, 0], ability=[[1, 0], [1, 0], [0, 1]], need=[[1, 1]], work=1)
+
+    assert play(instance, decay=0.85).metrics["cost"] == 0
+
+
 @pytest.mark.slow
 @settings(max_examples=50)
 @given(seed=st.integers(0, 2**20))
