@@ -239,7 +239,8 @@ def evaluate(
             which are then evaluated on the problem that they were trained for. Or a list of any of these. Runs with
             the same problem and parameters are evaluated together, and all other arguments apply to each such setting.
         agents: a mapping from names to anything that `load` accepts. A list or a folder of runs is treated as several
-            seeds of one agent, which share a row. If no names are given, runs are grouped by config.
+            seeds of one agent, which share a row. If no names are given, runs are grouped by config. On
+            `budget/rounds`, a subclass of `PromptSampler` is an agent too.
         against: the baselines, as a list or a comma-separated string. `"naive,heuristic,pretrained"` stands for the
             naive method, the best heuristic and the pretrained agent. That is the default for your agents, unless they
             search, and for several problems. Otherwise it is `"main"`, which adds the best search. Use `"all"` for all

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.files.sources import AgentFiles, find_agent_files, source_hint
-from allocenv.agents.loading.rules import EpisodeRuleAgent, is_episode_rule, load_rule, rule_problems
+from allocenv.agents.loading.rules import EpisodeRuleAgent, is_episode_rule, load_method_class, load_rule, rule_problems
 from allocenv.utils.code.imports import import_object, is_import_path
 from allocenv.utils.errors import UserError
 
@@ -62,7 +62,7 @@ def _wrap_object(source: Any, name: str) -> Agent:
     from allocenv.agents.sb3.model import SB3Model
 
     if isinstance(source, type):
-        raise UserError(f"{name}: expected an object with its weights, got a class. Create it, and name that object.")
+        return load_method_class(source, name)
 
     # The order matters: an SB3 policy also has `predict` and is a torch module, and a module is callable.
     if isinstance(source, Agent):

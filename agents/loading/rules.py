@@ -67,6 +67,35 @@ class EpisodeRuleAgent(Agent):
         return EpisodeRulePolicy(self.rule, self.name)
 
 
+class MethodClassAgent(Agent):
+    """A subclass of one of a problem's `method_classes`. It runs inside the simulator, so it can only be evaluated."""
+
+    def __init__(self, policy: Policy, problem_name: str, name: str) -> None:
+        super().__init__(name)
+        self.problem_name = problem_name
+        self._policy = policy
+
+    def act(
+        self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
+    ) -> tuple[Array, AgentState]:
+        raise UserError(f"{self.name} runs inside the simulator, and takes no actions. Pass it to allocenv.evaluate.")
+
+    def policy(self, problem: Problem) -> Policy:
+        if not isinstance(problem, PROBLEMS[self.problem_name]):
+            raise UserError(f"{self.name} is a method for {self.problem_name}, and cannot play any other problem.")
+        return self._policy
+
+
+def load_method_class(method_class: type, name: str) -> MethodClassAgent:
+    """Return a user's class as an agent. Raises UserError unless it extends one of a problem's `method_classes`."""
+    for problem_name in PROBLEMS:
+        for base, make_policy in spec_of(PROBLEMS[problem_name]).method_classes.items():
+            if issubclass(method_class, base):
+                return MethodClassAgent(make_policy(method_class), problem_name, name)
+
+    raise UserError(f"{name}: expected an object with its weights, got a class. Create it, and name that object.")
+
+
 def is_episode_rule(source: object) -> bool:
     """Return whether this is a function that needs two arguments: a state and a view. An agent needs only one."""
     try:

@@ -9,11 +9,12 @@ from torch import Tensor
 
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.problems.budget.reward import DEFAULT_REPEAT_DISCOUNT, DEFAULT_SATURATION, first_value, freshness
+from allocenv.problems.budget.rounds.sampler import TrainingRun, sample_update
 from allocenv.tools.budget.trainers.advantages import group_advantages
 from benchmarks.smollm.model import Policy
 from benchmarks.smollm.questions import Questions, split
 from benchmarks.smollm.runs import N_MEASUREMENTS, N_STEPS, ROLLOUTS_PER_STEP, Outcome, Run
-from benchmarks.smollm.samplers import make_sampler
+from benchmarks.smollm.samplers import find_method
 
 WARM_UP_STEPS = 5
 MAX_GRAD_NORM = 1.0
@@ -37,30 +38,28 @@ def train(
     """Train from the pretrained model on half of the questions. Return the results on the others, and the log."""
     start_time = time.process_time()
     pool, held_out = split(questions, run.seed)
+    generator = torch.Generator().manual_seed(run.seed)
+    digits_by_round: list[LongArray] = []  # of the current step
 
     def success_rates(rows: LongArray) -> Array:
         return measure(policy, questions, pool[rows])[0]
 
-    sampler = make_sampler(run.method, questions.kinds[pool], run.seed, n_steps, n_rollouts, success_rates)
+    def generate(rows: LongArray) -> Array:
+        digits_by_round.append(sample(policy, questions, pool[rows], generator))
+        return _rewards(questions, pool[rows], digits_by_round[-1])
 
-    generator = torch.Generator().manual_seed(run.seed)
     parameters = policy.reset(generator)
     optimizer = torch.optim.Adam(parameters, fused=True)
+    training_run = TrainingRun(questions.kinds[pool], n_steps, n_rollouts, run.seed, success_rates)
+    sampler = find_method(run.method)(training_run)
     log = []
     accuracies = []
 
     for step in range(n_steps):
-        rows = sampler.choose(n_rollouts // sampler.group_size)
-        digits = sample(policy, questions, pool[rows], generator)
-
-        retried_rows = sampler.retry(rows, _rewards(questions, pool[rows], digits))
-        if len(retried_rows) > 0:
-            rows = np.concatenate([rows, retried_rows])
-            digits = np.concatenate([digits, sample(policy, questions, pool[retried_rows], generator)])
-
+        digits_by_round.clear()
+        rows, rewards = sample_update(sampler, training_run, generate)
+        digits = np.concatenate(digits_by_round)
         prompts = pool[rows]
-        rewards = _rewards(questions, prompts, digits)
-        sampler.observe(rows, rewards)
         log += _groups(step, questions, prompts, rewards)
 
         advantages = group_advantages(rows, rewards).advantages

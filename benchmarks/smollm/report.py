@@ -9,7 +9,7 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.core.reporting.differences import format_difference
-from allocenv.core.reporting.statistics import difference_interval
+from allocenv.core.reporting.statistics import Interval, difference_interval
 from allocenv.evaluation.tables.text import markdown_grid
 from benchmarks.pages.marks import page_of, replace_table
 from benchmarks.smollm.runs import (
@@ -71,6 +71,21 @@ class Comparison:
 
         accuracies = self.values(reference, measure)
         return format_difference(difference_interval(accuracies - self.values(method, measure)), accuracies.mean())
+
+    def gain(self, method: str) -> Interval:
+        """Return the points of mean greedy accuracy by which a method leads `REFERENCE`."""
+        measure = ACCURACIES["mean greedy"]
+        return difference_interval(100 * (self.values(method, measure) - self.values(REFERENCE, measure)))
+
+    def summary(self, method: str) -> str:
+        """Return a line that compares a method with `REFERENCE`."""
+        subject = f"{method} at the rate {self.rate:g}"
+        if len(self.seeds) < 2:
+            return f"{subject}: a comparison needs at least two seeds on which {REFERENCE} has run too."
+
+        gain = self.gain(method)
+        points = f"{gain.mean:+.1f} ± {gain.margin:.1f} points of mean greedy accuracy"
+        return f"{subject}: {points} over {REFERENCE}, on {len(self.seeds)} seeds."
 
     def footer(self) -> str:
         """Return the command, the seeds and the meaning of the intervals."""

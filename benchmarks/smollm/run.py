@@ -3,10 +3,13 @@
     pip install -e '.[smollm]'
     python -m benchmarks.smollm.run out/smollm                                  # all runs, in about 120 CPU minutes
     python -m benchmarks.smollm.run out/smollm --methods equal_3 --seeds 0      # one method, at both learning rates
+    python -m benchmarks.smollm.run out/smollm --methods mine:Mine --seeds 0    # your own subclass of PromptSampler
 
 The model is downloaded by name (270 MB), and reading the prompts takes three minutes. Each finished run adds a line to
 FOLDER/runs.jsonl, and writes a log that `allocenv evaluate budget --instances` reads. Runs that are there already are
-skipped. To publish them, copy that file to this folder and run `python -m benchmarks.smollm.report`.
+skipped, so use a new folder after editing your method. In the end, each method is compared with `equal_3`, whose stored
+runs are used if they have the same seeds. To publish runs, add them to this folder's runs.jsonl, and run
+`python -m benchmarks.smollm.report`.
 """
 
 import argparse
@@ -16,11 +19,13 @@ from pathlib import Path
 import torch
 
 from allocenv.utils.code.provenance import provenance
+from allocenv.utils.errors import UserError
 from allocenv.utils.files.io import write_atomically
 from benchmarks.leaderboard.cells import fresh_seeds
 from benchmarks.smollm import grpo
 from benchmarks.smollm.model import Policy
 from benchmarks.smollm.questions import make_questions
+from benchmarks.smollm.report import REFERENCE, Comparison
 from benchmarks.smollm.runs import (
     MAIN_METHODS,
     MAIN_RATE,
@@ -31,14 +36,20 @@ from benchmarks.smollm.runs import (
     untrained,
     write_runs,
 )
+from benchmarks.smollm.samplers import METHODS, find_method
 
 N_SEEDS = 6
 
 
 def runs_of_seed(seed: int, methods: Sequence[str], rates: Sequence[float]) -> list[Run]:
     """Return the untrained model, and the runs of these methods at those of the learning rates that they have."""
-    runs = [Run(method, rate, seed) for rate in rates for method in METHODS_BY_RATE[rate]]
-    return [untrained(seed), *(run for run in runs if run.method in methods)]
+    runs = [Run(method, rate, seed) for rate in rates for method in methods]
+    return [untrained(seed), *(run for run in runs if run.learning_rate in rates_of(run.method))]
+
+
+def rates_of(method: str) -> list[float]:
+    """Return the learning rates at which a method runs. A user's own has only the main one."""
+    return [rate for rate, methods in METHODS_BY_RATE.items() if method in methods] or [MAIN_RATE]
 
 
 def default_runs(commit: str | None, methods: Sequence[str], rates: Sequence[float]) -> list[Run]:
@@ -65,7 +76,7 @@ def train_missing(runs: Sequence[Run], folder: Path, commit: str | None) -> None
             outcome = grpo.measure_untrained(policy, questions, run.seed)
         else:
             outcome, log = grpo.train(policy, questions, run)
-            write_log(folder / f"{run.method}-{run.learning_rate:g}-{run.seed}.csv", log)
+            write_log(folder / f"{run.method.replace(':', '.')}-{run.learning_rate:g}-{run.seed}.csv", log)
 
         outcomes[run] = outcome._replace(commit=commit)
         write_runs(path, outcomes)
@@ -78,13 +89,18 @@ def write_log(path: Path, log: Sequence[grpo.Group]) -> None:
 
 
 def main() -> None:
-    all_methods = METHODS_BY_RATE[MAIN_RATE]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("folder", type=Path, help="for the results and the logs")
-    parser.add_argument("--methods", nargs="+", choices=all_methods, default=all_methods)
+    parser.add_argument("--methods", nargs="+", default=list(METHODS), help=f"{', '.join(METHODS)} or module:Class")
     parser.add_argument("--rates", nargs="+", type=float, choices=list(METHODS_BY_RATE), default=list(METHODS_BY_RATE))
     parser.add_argument("--seeds", nargs="+", type=int, help="default: those that the commit's hash determines")
     args = parser.parse_args()
+
+    try:
+        for method in args.methods:
+            find_method(method)
+    except UserError as error:
+        parser.error(str(error))
 
     torch.set_num_threads(1)
     torch.set_flush_denormal(True)  # a model that is sure of its answers has tiny gradients, which are slow
@@ -95,6 +111,11 @@ def main() -> None:
     else:
         runs = default_runs(commit, args.methods, args.rates)
     train_missing(runs, args.folder, commit)
+
+    outcomes = read_runs(STORED_RUNS) | read_runs(args.folder / STORED_RUNS.name)
+    for method, rate in dict.fromkeys((run.method, run.learning_rate) for run in runs):
+        if method != REFERENCE and rate in args.rates:
+            print(Comparison(outcomes, rate, (method, REFERENCE)).summary(method))
 
 
 if __name__ == "__main__":

@@ -27,11 +27,16 @@ METHODS_BY_RATE = {
         "allocator",
         "agent",
         "mopps",
+        "greso",
         "knapsack_rl",
-        "oracle",
+        "gvm",
+        "dapo",
+        "oracle_rates",
     ),
     LOW_RATE: ("equal_8", "equal_3", "retry", "allocator"),
 }
+#: `Allocator` no longer has the rule `value_per_token` or an agent. Their runs repeat only at their stored commits.
+DELETED_METHODS = ("allocator", "agent")
 MAIN_METHODS = ("equal_3", "retry", "rounds")  # these get twice as many seeds at the main rate
 
 

@@ -24,6 +24,7 @@ class Baselines(NamedTuple):
         second_rule: a heuristic that is better than `rule` on some data even at the default parameters.
         rivals: heuristics that may be better than `rule` with other parameters or on other data. There they play too,
             and the best of them scores 1.
+        also_shown: further methods for the default table, such as that of the paper from which the problem comes.
     """
 
     naive: str
@@ -32,6 +33,7 @@ class Baselines(NamedTuple):
     pretrained: str | None = None
     second_rule: str | None = None
     rivals: tuple[str, ...] = ()
+    also_shown: tuple[str, ...] = ()
 
 
 class OwnTable(NamedTuple):

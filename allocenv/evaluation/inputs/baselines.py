@@ -170,7 +170,7 @@ def _main_baselines(problem: Problem, available: Mapping[str, SolverSpec], rules
         return [name for name in available if name not in left_out]
 
     baselines = baselines_for(problem)
-    names = [baselines.naive, *rules, baselines.search or RESAMPLING, baselines.pretrained]
+    names = [baselines.naive, *rules, *baselines.also_shown, baselines.search or RESAMPLING, baselines.pretrained]
     return [name for name in dict.fromkeys(names) if name is not None and name in available]
 
 

@@ -1,4 +1,4 @@
-"""What a trainer knows about its prompts from the groups that it has sampled. The environment and `Allocator` share it.
+"""What a trainer knows about its prompts from the groups that it has sampled.
 
 A prompt's success rate has a Beta posterior. Its prior comes from the first visits to the other prompts of the same
 source, so even a prompt that was never tried has an estimate (empirical Bayes). Lengths are estimated in the same way.
@@ -13,6 +13,7 @@ import numpy as np
 from allocenv.core import Array, FloatArray, IntArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import by_address, kernel
+from allocenv.problems.budget.recent_rewards import N_RECENT_REWARDS, remember_group
 
 # The learner changes, so old outcomes are discounted: a prompt's at each visit, a source's at each of its new prompts.
 PROMPT_DISCOUNT = 0.85
@@ -50,7 +51,7 @@ class Beliefs(NamedTuple):
     tokens: Annotated[Array, "B P"]
     n_visits: Annotated[IntArray, "B P"]
     n_mixed: Annotated[IntArray, "B P"]  # groups with both outcomes
-    recent_rewards: Annotated[FloatArray, "B P W"]  # newest first, NaN if there are fewer; for the published rules
+    recent_rewards: Annotated[FloatArray, "B P W"]  # for the published rules; see `recent_rewards.py`
     source_sums: Annotated[Array, "B G+1 S"]
     guessed_length: Annotated[Array, "B"]  # the tokens per rollout to expect before the first visit
 
@@ -66,9 +67,9 @@ class Estimate(NamedTuple):
     source_length: float
 
 
-def allocate_beliefs(n_rows: int, n_prompts: int, n_sources: int, n_recent_rewards: int) -> Beliefs:
+def allocate_beliefs(n_rows: int, n_prompts: int, n_sources: int) -> Beliefs:
     """Return beliefs of these sizes. Each row needs `reset_beliefs` before its first use."""
-    return allocate_arrays(Beliefs, B=n_rows, P=n_prompts, G=n_sources, W=n_recent_rewards, S=N_SOURCE_SUMS)
+    return allocate_arrays(Beliefs, B=n_rows, P=n_prompts, G=n_sources, W=N_RECENT_REWARDS, S=N_SOURCE_SUMS)
 
 
 def reset_beliefs(beliefs: Beliefs, row: int, source: IntArray, guessed_length: float) -> None:
@@ -99,10 +100,7 @@ def record_group(beliefs: Beliefs, row: int, prompt: int, n_correct: float, n_ro
     if 0 < n_correct < n_rollouts:
         beliefs.n_mixed[row, prompt] += 1
 
-    # The rollouts of a group have no order, so each counts with the group's mean.
-    recent_rewards = beliefs.recent_rewards[row, prompt]
-    for age in range(len(recent_rewards) - 1, -1, -1):
-        recent_rewards[age] = recent_rewards[age - n_rollouts] if age >= n_rollouts else n_correct / n_rollouts
+    remember_group(beliefs.recent_rewards[row, prompt], n_correct, n_rollouts)
 
 
 @kernel

@@ -40,7 +40,6 @@ from allocenv.problems.budget.reward import (
     price_of_tokens,
 )
 
-N_RECENT_REWARDS = 16  # as many as Knapsack RL remembers of each prompt
 PRICED_GROUP = 3  # the best size of equal groups
 MAX_CAPACITY = 2**30  # tokens; leaves room for the last group in the 32-bit integers of `ResourceState`
 
@@ -105,7 +104,7 @@ def allocate_state(n_rows: int, n_prompts: int, n_offered: int, max_group: int) 
     alloc.shape_of[:] = np.arange(n_offered)
 
     state = allocate_arrays(State, B=n_rows, P=n_prompts, S=n_offered, K=N_STAGES, L=N_LENGTHS, T=N_TOTALS)
-    beliefs = allocate_beliefs(n_rows, n_prompts, n_sources=n_prompts, n_recent_rewards=N_RECENT_REWARDS)
+    beliefs = allocate_beliefs(n_rows, n_prompts, n_sources=n_prompts)
     return state._replace(alloc=alloc, beliefs=beliefs)
 
 

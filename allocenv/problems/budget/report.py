@@ -16,7 +16,7 @@ from allocenv.problems.budget.model import State
 from allocenv.problems.budget.problem import Budget
 from allocenv.problems.budget.reward import GRPO_GROUP
 from allocenv.problems.budget.solvers.planned import PlannedPolicy, equal_groups
-from allocenv.problems.budget.solvers.registry import EQUAL_GROUP_SIZES, RULE_NAME, UNEQUAL_GROUP_RULES
+from allocenv.problems.budget.solvers.registry import RULE_NAME
 from allocenv.utils.errors import one_line
 from allocenv.utils.notes import Note, Weight
 
@@ -36,14 +36,6 @@ CAPTION = (
     "the Knapsack RL paper, is the percentage of rollouts whose group has both correct and incorrect answers."
 )
 
-NON_SELECTING_METHODS = {*EQUAL_GROUP_SIZES, *UNEQUAL_GROUP_RULES, "random"}
-SELECTION_CAUTION = Note(
-    "try Allocator's default rule, retry, first, which this simulation cannot express. In real training of a small "
-    "language model, it learned faster than equal groups of 3, and those were at least as good as selecting prompts. "
-    "A simulated log overrates the methods that select prompts.",
-    Weight.CAUTION,
-)
-
 
 def table(problem: Budget, instances: Mapping[str, Instance], rows: Sequence[Row]) -> OwnTable:
     """Return the table, with each method's value as a multiple of the mean value of equal groups of 8."""
@@ -55,8 +47,7 @@ def table(problem: Budget, instances: Mapping[str, Instance], rows: Sequence[Row
     usual_objective = float(np.mean(usual_costs)) or np.nan
 
     rows = [replace(row, metrics={**row.metrics, "relative_value": row.objective / usual_objective}) for row in rows]
-    is_overrated = problem.source_logs and any(row.method not in NON_SELECTING_METHODS for row in rows)
-    return OwnTable(rows, COLUMNS, CAPTION, notes=[SELECTION_CAUTION] if is_overrated else [])
+    return OwnTable(rows, COLUMNS, CAPTION, notes=())
 
 
 def notes(problem: Budget, instances: Sequence[Instance]) -> list[Note]:

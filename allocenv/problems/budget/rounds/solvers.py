@@ -1,6 +1,5 @@
-"""The baselines of `budget/rounds`: equal groups, the `Allocator`'s rule `retry`, and a tuned rule of the same kind."""
+"""The baselines of `budget/rounds`: the published methods, and two policies that act as an agent does."""
 
-from collections.abc import Iterator
 from functools import partial
 from typing import NamedTuple
 
@@ -10,13 +9,14 @@ from allocenv.core import BoolArray, IntArray, Sizes
 from allocenv.core.batch import Batch
 from allocenv.core.solving.compiled import Chooser, LiveObservation
 from allocenv.core.solving.linear_rule import LinearRule
-from allocenv.core.solving.rollout import Policy, PolicySolver, SimulatedPolicy
-from allocenv.core.solving.solver import Measurement, Moment, SolverSpec
-from allocenv.problems.budget.rounds import model, observation
-from allocenv.problems.budget.rounds.instances import Instance
-from allocenv.problems.budget.rounds.model import CLOSE, ENDED, FIRST_CLAIM, SIZES, State
+from allocenv.core.solving.rollout import Policy, PolicySolver
+from allocenv.core.solving.solver import SolverSpec
+from allocenv.problems.budget.rounds import observation
+from allocenv.problems.budget.rounds.methods import SAMPLERS
+from allocenv.problems.budget.rounds.model import CLOSE, FIRST_CLAIM, SIZES
 from allocenv.problems.budget.rounds.problem import RolloutRounds
-from allocenv.problems.budget.solvers.retry import FIRST_ROLLOUTS, RetryRule
+from allocenv.problems.budget.rounds.simulation import SamplerPolicy
+from allocenv.problems.budget.solvers import registry
 
 DECISIVE = 1000.0  # a weight that outweighs all others
 
@@ -24,8 +24,8 @@ DECISIVE = 1000.0  # a weight that outweighs all others
 DESCRIPTIONS = {
     "tuned_retry": "is a rule like retry, with four constants that were tuned in this environment",
     "retry": "gives each prompt two rollouts, and the rest to those that failed both; the default of Allocator",
-    "equal_3": "gives every prompt a group of 3",
-    "equal_8": "gives every prompt a group of 8, as is usual in GRPO (arXiv 2402.03300)",
+    **{name: text for name, text in registry.DESCRIPTIONS.items() if name in ("equal_3", *SAMPLERS)},
+    "oracle_rates": "gives groups of 3 to the prompts whose true success rates are nearest to a half",
 }
 
 
@@ -82,56 +82,11 @@ class RetryConstants(NamedTuple):
         return rule
 
 
-class Retry(SimulatedPolicy):
-    """The rule `retry`, by the code that `Allocator` runs. It has a data loader of its own, so it takes no actions."""
-
-    def simulate(self, problem: RolloutRounds, instance: Instance) -> Measurement:
-        *_, state = self._states(problem, instance)
-        return Measurement(
-            problem.metrics(state, 0),
-            curves={},
-            past=np.zeros(0),
-            total_reward=-problem.cost(state, 0),
-            moments=partial(self._moments, problem, instance),
-        )
-
-    def _states(self, problem: RolloutRounds, instance: Instance) -> Iterator[State]:
-        """Yield the state after each first round, and at the end. It has one row, and changes in place."""
-        state = problem.allocate_state(1)
-        problem.reset_row(state, 0, instance)
-        _, source = np.unique(instance.source, return_inverse=True)
-        rule = RetryRule(source.astype(np.int32), np.arange(len(source)), instance.seed)
-
-        while state.stage.item() != ENDED:
-            rule.first_round(problem.rollouts)
-            prompts = rule.prompts
-            for prompt in prompts.tolist():
-                model.add_group(state, 0, prompt, FIRST_ROLLOUTS)
-            model.simulate_round(problem.model_params, state, 0)
-            yield state
-
-            retried = rule.second_round(state.n_correct[0, : len(prompts)] / FIRST_ROLLOUTS)
-            groups, counts = np.unique(np.searchsorted(prompts, retried), return_counts=True)
-            for group, count in zip(groups.tolist(), counts.tolist(), strict=True):
-                model.extend_group(state, 0, group, count)
-            model.simulate_round(problem.model_params, state, 0)
-        yield state
-
-    def _moments(self, problem: RolloutRounds, instance: Instance) -> Iterator[Moment]:
-        for state in self._states(problem, instance):
-            yield Moment(state.update.item(), problem.cost(state, 0), partial(problem.render_figure, state, 0))
-
-
 def solvers_for(problem: RolloutRounds) -> dict[str, SolverSpec]:
     """Return the solvers by name."""
-    policies: dict[str, Policy] = {
-        "tuned_retry": RetryConstants().as_rule(),
-        "retry": Retry(),
-        "equal_3": EqualGroups(3),
-        "equal_8": EqualGroups(8),
-    }
-    if problem.single_update:
-        del policies["retry"]  # it learns about the sources from all updates of a run
+    policies: dict[str, Policy] = {"tuned_retry": RetryConstants().as_rule(), "equal_3": EqualGroups(3)}
+    if not problem.single_update:  # a sampler learns from all updates of a run
+        policies |= {name: SamplerPolicy(make_sampler) for name, make_sampler in SAMPLERS.items()}
     return {name: _spec(policy, name) for name, policy in policies.items()}
 
 

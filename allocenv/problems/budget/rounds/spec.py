@@ -6,12 +6,22 @@ from allocenv.core.reporting.report import Baselines, Clock, OwnTable, Report
 from allocenv.core.reporting.rows import Column, Row
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.budget.rounds.instances import Instance
+from allocenv.problems.budget.rounds.methods import SAMPLERS
 from allocenv.problems.budget.rounds.model import State
 from allocenv.problems.budget.rounds.problem import RolloutRounds
+from allocenv.problems.budget.rounds.sampler import PromptSampler
+from allocenv.problems.budget.rounds.simulation import SamplerPolicy
 from allocenv.problems.budget.rounds.solvers import DESCRIPTIONS, solvers_for
 from allocenv.utils.notes import Note, Weight
 
-BASELINES = Baselines(naive="equal_8", rule="tuned_retry", second_rule="retry", pretrained="rounds")
+BASELINES = Baselines(
+    naive="equal_3",  # which the untrained agent plays
+    rule="tuned_retry",
+    second_rule="retry",
+    search="oracle_rates",
+    pretrained="rounds",
+    also_shown=("knapsack_rl",),
+)
 
 COLUMNS = (
     Column("mean group", "mean_group", interval=False),
@@ -47,7 +57,8 @@ SPEC = ProblemSpec(
     RolloutRounds,
     solvers=solvers_for,
     solver_descriptions=DESCRIPTIONS,
-    solver_requirements={"retry": {"single_update": None}},
+    solver_requirements={name: {"single_update": None} for name in SAMPLERS},
+    method_classes={PromptSampler: SamplerPolicy},
     n_validation_instances=64,  # checkpoints differ by little, and a run takes only milliseconds
     report=Report(
         baselines=lambda problem: BASELINES,

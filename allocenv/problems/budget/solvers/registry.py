@@ -5,6 +5,7 @@ from functools import partial
 from allocenv.core.solving.rollout import PolicySolver, policy_spec
 from allocenv.core.solving.solver import SolverSpec
 from allocenv.problems.budget.problem import MAX_GROUP, Budget
+from allocenv.problems.budget.reward import DAPO_GROUP
 from allocenv.problems.budget.solvers.greso import TUNED_GRESO, Greso
 from allocenv.problems.budget.solvers.gvm import gvm
 from allocenv.problems.budget.solvers.knapsack_rl import knapsack_rl
@@ -21,9 +22,7 @@ from allocenv.problems.budget.solvers.value_per_token import TUNED_RULE
 
 RULE_NAME = "value_per_token"
 
-#: DAPO (arXiv 2503.14476) samples groups of 16, discards those without a gradient, and samples more. Discarded groups
-#: cost tokens and have no value anyway, so for a given budget it is a rule of equal groups.
-EQUAL_GROUP_SIZES = {"equal_2": 2, "equal_3": 3, "equal_4": 4, "equal_8": 8, "dapo": 16}
+EQUAL_GROUP_SIZES = {"equal_2": 2, "equal_3": 3, "equal_4": 4, "equal_8": 8, "dapo": DAPO_GROUP}
 UNEQUAL_GROUP_RULES = {"knapsack_rl": knapsack_rl, "gvm": gvm}
 
 

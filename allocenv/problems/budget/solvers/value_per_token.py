@@ -2,7 +2,7 @@
 
 A small group is mixed with a probability proportional to p (1-p). So the logarithm of a prompt's value per token is
 log E[p (1-p)] + log freshness - log length. The rule weighs these terms, and adds corrections for what they leave out.
-It sees only the observation, so `Allocator` can use it too.
+It sees only the observation.
 """
 
 from typing import NamedTuple
