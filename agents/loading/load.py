@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.files.sources import AgentFiles, find_agent_files, source_hint
-from allocenv.agents.loading.rules import EpisodeRuleAgent, is_episode_rule, load_method_class, load_rule, rule_problems
+from allocenv.agents.loading.rules import StateAgent, is_episode_rule, load_method_class, load_rule, rule_problems
+from allocenv.core.solving.episode_rule import EpisodeRulePolicy
 from allocenv.utils.code.imports import import_object, is_import_path
 from allocenv.utils.errors import UserError
 
@@ -76,7 +77,7 @@ def _wrap_object(source: Any, name: str) -> Agent:
     if isinstance(source, nn.Module):
         return ModuleAgent(source, name)
     if is_episode_rule(source):
-        return EpisodeRuleAgent(source, name)
+        return StateAgent(EpisodeRulePolicy(source, name), name)
     if callable(source):
         return FunctionAgent(source, name)
 

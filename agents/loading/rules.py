@@ -9,7 +9,6 @@ from allocenv.agents.acting.agent import Agent, AgentState, Observations
 from allocenv.agents.acting.masks import one_hot
 from allocenv.agents.acting.shapes import describe_problem_shapes, describe_shapes, feature_counts, shape_mismatch
 from allocenv.core import Array, Problem
-from allocenv.core.solving.episode_rule import EpisodeRule, EpisodeRulePolicy
 from allocenv.core.solving.rollout import Policy
 from allocenv.core.spec import ObservationRule
 from allocenv.problems.registry import PROBLEMS, make_problem, spec_of
@@ -51,12 +50,19 @@ class RuleAgent(Agent):
         return super().make_env(problem or self.problem_name, **params)
 
 
-class EpisodeRuleAgent(Agent):
-    """A rule of an `EpisodeProblem`. It reads the state, so it can be evaluated, but cannot act on observations."""
+class StateAgent(Agent):
+    """A method that needs a problem's state, so it can be evaluated, but cannot act on observations.
 
-    def __init__(self, rule: EpisodeRule, name: str) -> None:
+    Args:
+        policy: the method.
+        name: its name in tables and messages.
+        problem_name: the only problem that it can play, if there is one.
+    """
+
+    def __init__(self, policy: Policy, name: str, problem_name: str = "") -> None:
         super().__init__(name)
-        self.rule = rule
+        self._policy = policy
+        self._problem_name = problem_name
 
     def act(
         self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
@@ -64,34 +70,17 @@ class EpisodeRuleAgent(Agent):
         raise UserError(f"{self.name} reads the state, and not an observation. Pass it to allocenv.evaluate.")
 
     def policy(self, problem: Problem) -> Policy:
-        return EpisodeRulePolicy(self.rule, self.name)
-
-
-class MethodClassAgent(Agent):
-    """A subclass of one of a problem's `method_classes`. It runs inside the simulator, so it can only be evaluated."""
-
-    def __init__(self, policy: Policy, problem_name: str, name: str) -> None:
-        super().__init__(name)
-        self.problem_name = problem_name
-        self._policy = policy
-
-    def act(
-        self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
-    ) -> tuple[Array, AgentState]:
-        raise UserError(f"{self.name} runs inside the simulator, and takes no actions. Pass it to allocenv.evaluate.")
-
-    def policy(self, problem: Problem) -> Policy:
-        if not isinstance(problem, PROBLEMS[self.problem_name]):
-            raise UserError(f"{self.name} is a method for {self.problem_name}, and cannot play any other problem.")
+        if self._problem_name and not isinstance(problem, PROBLEMS[self._problem_name]):
+            raise UserError(f"{self.name} is a method for {self._problem_name}, and cannot play any other problem.")
         return self._policy
 
 
-def load_method_class(method_class: type, name: str) -> MethodClassAgent:
+def load_method_class(method_class: type, name: str) -> StateAgent:
     """Return a user's class as an agent. Raises UserError unless it extends one of a problem's `method_classes`."""
     for problem_name in PROBLEMS:
         for base, make_policy in spec_of(PROBLEMS[problem_name]).method_classes.items():
             if issubclass(method_class, base):
-                return MethodClassAgent(make_policy(method_class), problem_name, name)
+                return StateAgent(make_policy(method_class), name, problem_name)
 
     raise UserError(f"{name}: expected an object with its weights, got a class. Create it, and name that object.")
 

@@ -3,8 +3,6 @@
 pytest -o python_files='bench_*.py' benchmarks/speed/bench_budget.py
 """
 
-import tracemalloc
-
 import numpy as np
 import pytest
 
@@ -20,35 +18,11 @@ N_SOURCES = 10
 BATCH_SIZE = 1024
 
 
-@pytest.mark.parametrize("candidates", ["next", "all"])
-def test_choosing_from_a_million_prompts(benchmark, candidates):
-    """One batch, after every prompt has had a group: among the next prompts, as by default, or among all of them.
-
-    `peak_mb` is the most memory that the allocator has needed, including its construction.
-    """
-    rng = np.random.default_rng(0)
-    rows = np.arange(N_PROMPTS)
-    sources = rng.integers(N_SOURCES, size=N_PROMPTS)
-    outcomes = (rng.integers(5, size=N_PROMPTS), np.full(N_PROMPTS, 4), rng.integers(100, 10_000, N_PROMPTS))
-    Allocator(2, rule="value_per_token").choose(1)  # compiles
-
-    tracemalloc.start()
-    allocator = Allocator(N_PROMPTS, sources, rule="value_per_token")
-    for part in np.split(rows, 100):
-        allocator.observe_groups(part, *(column[part] for column in outcomes))
-    arguments = (BATCH_SIZE, rows if candidates == "all" else None)
-    allocator.choose(*arguments)
-    benchmark.extra_info["peak_mb"] = tracemalloc.get_traced_memory()[1] / 1e6
-    tracemalloc.stop()
-
-    benchmark(allocator.choose, *arguments)
-
-
-@pytest.mark.parametrize("rule", ["value_per_token", "retry"])
+@pytest.mark.parametrize("rule", ["retry", "shuffle", "knapsack_rl"])
 @pytest.mark.parametrize("n_sources", [1, 1000, N_PROMPTS // 10])
 @pytest.mark.parametrize("n_groups", [64, BATCH_SIZE])
 def test_a_whole_step_with_a_million_prompts(benchmark, rule, n_sources, n_groups):
-    """`choose`, `retry` and `observe`. The rule `retry` should take at most twice as long as the default one."""
+    """`choose`, `retry` and `observe`."""
     rng = np.random.default_rng(0)
     rates = rng.beta(0.3, 0.4, N_PROMPTS)
     allocator = Allocator(N_PROMPTS, rng.integers(n_sources, size=N_PROMPTS), rule=rule)

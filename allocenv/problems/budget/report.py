@@ -32,8 +32,8 @@ COLUMNS = (
     Column("largest group", "largest_group", digits=0, interval=False, brief=False),
 )
 CAPTION = (
-    "Value is a proxy for how much a language model would learn from the rollouts. Effective gradients, a metric from "
-    "the Knapsack RL paper, is the percentage of rollouts whose group has both correct and incorrect answers."
+    "Value is a proxy that has not predicted real training, unlike the objective of budget/rounds. Effective "
+    "gradients, a metric from the Knapsack RL paper, is the percentage of rollouts whose group has both outcomes."
 )
 
 
@@ -101,7 +101,7 @@ REPORT = Report(
     metric_labels=METRIC_LABELS,
     baselines=lambda problem: BASELINES,
     notes=notes,
-    advice_caveat="Judging by the simulation alone",
+    advice_caveat="In this environment",
     excerpt=excerpt,
     table=table,
     clock=Clock("tokens, in % of the budget", read_clock),

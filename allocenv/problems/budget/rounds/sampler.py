@@ -36,14 +36,11 @@ class PromptSampler(ABC):
 
     Each training run creates a new sampler, and calls `choose`, `retry` and `observe` in every update. Prompts are the
     rows 0, 1, 2, ... of the pool, and a reward is 1 for a right answer and 0 for a wrong one. All rollouts of a prompt
-    in one update form a group. A prompt starts with at least two, and an update has at most `run.n_rollouts`.
+    in one update form a group. A prompt starts with at least two, and an update has at most `self.run.n_rollouts`.
+    Draw all random numbers from `self.rng`, which has the run's seed, so that results repeat.
 
     Args:
         run: the run's `n_prompts`, `n_updates`, `n_rollouts` in each update, and the `sources` of its prompts, [P].
-
-    Attributes:
-        run: that argument.
-        rng: a generator with the run's seed. Draw all random numbers from it, so that results repeat.
     """
 
     def __init__(self, run: TrainingRun) -> None:

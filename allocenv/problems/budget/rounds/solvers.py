@@ -1,19 +1,14 @@
-"""The baselines of `budget/rounds`: the published methods, and two policies that act as an agent does."""
+"""The baselines of `budget/rounds`: the published methods, and two rules that act as an agent does."""
 
-from functools import partial
 from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import BoolArray, IntArray, Sizes
-from allocenv.core.batch import Batch
-from allocenv.core.solving.compiled import Chooser, LiveObservation
 from allocenv.core.solving.linear_rule import LinearRule
 from allocenv.core.solving.rollout import Policy, PolicySolver
 from allocenv.core.solving.solver import SolverSpec
 from allocenv.problems.budget.rounds import observation
 from allocenv.problems.budget.rounds.methods import SAMPLERS
-from allocenv.problems.budget.rounds.model import CLOSE, FIRST_CLAIM, SIZES
 from allocenv.problems.budget.rounds.problem import RolloutRounds
 from allocenv.problems.budget.rounds.simulation import SamplerPolicy
 from allocenv.problems.budget.solvers import registry
@@ -24,34 +19,10 @@ DECISIVE = 1000.0  # a weight that outweighs all others
 DESCRIPTIONS = {
     "tuned_retry": "is a rule like retry, with four constants that were tuned in this environment",
     "retry": "gives each prompt two rollouts, and the rest to those that failed both; the default of Allocator",
-    **{name: text for name, text in registry.DESCRIPTIONS.items() if name in ("equal_3", *SAMPLERS)},
+    "equal_3": "gives every prompt two rollouts and then a third, as the untrained agent does",
+    **{name: text for name, text in registry.DESCRIPTIONS.items() if name in SAMPLERS},
     "oracle_rates": "gives groups of 3 to the prompts whose true success rates are nearest to a half",
 }
-
-
-class EqualGroups:
-    """A policy that gives every prompt a group of one of the `SIZES`. The groups share any remainder."""
-
-    def __init__(self, size: int) -> None:
-        self._preferences = (SIZES.index(size), CLOSE, 0, FIRST_CLAIM)
-
-    def __call__(self, batch: Batch) -> IntArray:
-        masks = batch.placement_mask(np.zeros(batch.n, np.int32))
-        return np.array([self._action(mask) for mask in masks], np.int32)
-
-    def compiled_network(self, sizes: Sizes) -> "EqualGroups":
-        """Return the policy itself, which needs no `Batch` to act."""
-        return self
-
-    def chooser(self, live: LiveObservation) -> Chooser:
-        """Bind the policy to an observation."""
-        return partial(self._action, live.placement_mask[0])
-
-    def _action(self, mask: BoolArray) -> tuple[int, int]:
-        for option in self._preferences:
-            if mask[option]:
-                return 0, option
-        return 0, 0
 
 
 class RetryConstants(NamedTuple):
@@ -84,14 +55,18 @@ class RetryConstants(NamedTuple):
 
 def solvers_for(problem: RolloutRounds) -> dict[str, SolverSpec]:
     """Return the solvers by name."""
-    policies: dict[str, Policy] = {"tuned_retry": RetryConstants().as_rule(), "equal_3": EqualGroups(3)}
+    solvers = {
+        "tuned_retry": _spec(RetryConstants().as_rule(), "tuned_retry"),
+        # Without weights, a rule gives pairs until only the reserve is left, and then shares that evenly.
+        "equal_3": _spec(_empty_rule(), "equal_3", reserve=1 / 3),
+    }
     if not problem.single_update:  # a sampler learns from all updates of a run
-        policies |= {name: SamplerPolicy(make_sampler) for name, make_sampler in SAMPLERS.items()}
-    return {name: _spec(policy, name) for name, policy in policies.items()}
+        solvers |= {name: _spec(SamplerPolicy(make_sampler), name) for name, make_sampler in SAMPLERS.items()}
+    return solvers
 
 
-def _spec(policy: Policy, name: str) -> SolverSpec:
-    return SolverSpec(PolicySolver(lambda problem, rng: policy, name), role="none", interface={"reserve": 0.0})
+def _spec(policy: Policy, name: str, reserve: float = 0.0) -> SolverSpec:
+    return SolverSpec(PolicySolver(lambda problem, rng: policy, name), role="none", interface={"reserve": reserve})
 
 
 def _empty_rule() -> LinearRule:

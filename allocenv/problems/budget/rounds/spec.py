@@ -15,12 +15,7 @@ from allocenv.problems.budget.rounds.solvers import DESCRIPTIONS, solvers_for
 from allocenv.utils.notes import Note, Weight
 
 BASELINES = Baselines(
-    naive="equal_3",  # which the untrained agent plays
-    rule="tuned_retry",
-    second_rule="retry",
-    search="oracle_rates",
-    pretrained="rounds",
-    also_shown=("knapsack_rl",),
+    naive="equal_3", rule="tuned_retry", second_rule="retry", pretrained="rounds", also_shown=("knapsack_rl",)
 )
 
 COLUMNS = (

@@ -84,25 +84,11 @@ def rewards(values: ArrayLike, length: int) -> Array:
             entries: list[Any] = [math.nan if value is None else value for value in _as_list(values)]
             values = entries
 
-    array = _numbers("rewards", values, length)
+    array = _as_vector("rewards", values, NUMBER_KINDS, "numbers").astype(np.float64)
+    if len(array) != length:
+        raise UserError(f"Expected rewards: one for each of {length} rows, got {len(array)}.")
     _require("rewards", array, ~np.isinf(array), "finite numbers, or NaN or None for no reward")
     return array
-
-
-def amounts(name: str, values: ArrayLike, length: int) -> Array:
-    """Return finite numbers of at least 0 as an array."""
-    array = _numbers(name, values, length)
-    _require(name, array, (array >= 0) & (array < np.inf), "finite numbers of at least 0")
-    return array
-
-
-def outcomes(n_correct: ArrayLike, n_rollouts: ArrayLike, length: int) -> tuple[Array, LongArray]:
-    """Return the correct and total rollouts of groups as arrays."""
-    n_correct = amounts("n_correct", n_correct, length)
-    n_rollouts = amounts("n_rollouts", n_rollouts, length)
-    _require("n_rollouts", n_rollouts, n_rollouts % 1 == 0, "whole numbers")
-    _require("n_correct", n_correct, n_correct <= n_rollouts, "at most n_rollouts")
-    return n_correct, n_rollouts.astype(np.int64)
 
 
 def _label_numbers(name: str, labels: ArrayLike, n_prompts: int) -> IntArray:
@@ -116,13 +102,6 @@ def _label_numbers(name: str, labels: ArrayLike, n_prompts: int) -> IntArray:
     if len(numbers) != n_prompts:
         raise UserError(f"Expected {name}: one for each of {n_prompts} prompts, got {len(numbers)}.")
     return numbers
-
-
-def _numbers(name: str, values: ArrayLike, length: int) -> Array:
-    array = _as_vector(name, values, NUMBER_KINDS, "numbers").astype(np.float64)
-    if len(array) != length:
-        raise UserError(f"Expected {name}: one for each of {length} rows, got {len(array)}.")
-    return array
 
 
 def _as_vector(name: str, values: ArrayLike, kinds: str, description: str) -> Array:

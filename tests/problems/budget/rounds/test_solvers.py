@@ -6,13 +6,13 @@ import numpy as np
 import pytest
 
 import allocenv
+from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.linear_rule import LinearRule
 from allocenv.core.solving.replay import replay
 from allocenv.core.solving.rollout import rollout
 from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.budget.rounds.problem import RolloutRounds
-from allocenv.problems.budget.rounds.solvers import EqualGroups, Retry, RetryConstants, solvers_for
-from tests.reference.rounds_reference import Group, ReferenceRun
+from allocenv.problems.budget.rounds.solvers import RetryConstants, solvers_for
 
 SMALL = RolloutRounds(prompts=120, rollouts=48, updates=15, reserve=0.0)
 
@@ -28,12 +28,13 @@ def last_groups(problem, policy):
     return state.last_sizes[0, has_group], state.last_correct[0, has_group]
 
 
-@pytest.mark.parametrize("size", [3, 8])
-@pytest.mark.parametrize("rollouts", [48, 97])
-def test_equal_groups_differ_only_by_a_remainder(size, rollouts):
-    sizes, _ = last_groups(RolloutRounds(prompts=120, rollouts=rollouts, updates=2, reserve=0.0), EqualGroups(size))
+@pytest.mark.parametrize("rollouts", [48, 97, 192])
+def test_equal_3_differs_from_groups_of_3_only_by_a_remainder(rollouts):
+    problem = RolloutRounds(prompts=120, rollouts=rollouts, updates=2)
+    spec = solvers_for(problem)["equal_3"]
+    sizes, _ = last_groups(with_interface(problem, spec.interface), spec.solver.make(problem, None))
 
-    assert sizes.tolist() == [size + rollouts % size] + [size] * (rollouts // size - 1)
+    assert sizes.tolist() == [3 + rollouts % 3] + [3] * (rollouts // 3 - 1)
 
 
 def test_the_tuned_rule_gives_two_rollouts_and_retries_only_the_groups_that_failed_both():
@@ -42,29 +43,6 @@ def test_the_tuned_rule_gives_two_rollouts_and_retries_only_the_groups_that_fail
     assert sizes.min() == 2 < sizes.max()
     assert (n_correct[sizes == 2] > 0).all()
     assert (n_correct <= sizes - 2)[sizes > 2].all()
-
-
-@pytest.mark.parametrize("seed", range(3))
-def test_retry_is_the_allocators_default_rule_on_the_reference_model(seed):
-    instance = instance_of(SMALL, seed)
-    instance = instance._replace(source=np.sort(instance.source))  # the allocator numbers sources as it meets them
-    allocator = allocenv.Allocator(SMALL.prompts, instance.source, seed=instance.seed)
-    run = ReferenceRun(SMALL, instance)
-
-    def rollouts():
-        run.generate()
-        pairs = [(group.prompt, float(outcome)) for group in run.groups for outcome in group.outcomes]
-        return zip(*pairs, strict=True)
-
-    for _ in range(SMALL.updates):
-        run.groups = [Group(prompt, 2, []) for prompt in allocator.choose(SMALL.rollouts // 3)[::2].tolist()]
-        retried = allocator.retry(*rollouts()).tolist()
-        for group in run.groups:
-            group.size += retried.count(group.prompt)
-        allocator.observe(*rollouts())
-        run.train()
-
-    assert -Retry().simulate(SMALL, instance).metrics["objective"] == pytest.approx(run.objective())
 
 
 def test_the_agents_reserve_does_not_restrict_the_baselines():
