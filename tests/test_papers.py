@@ -25,7 +25,7 @@ SHORTER = {
     "evaluate task": "",
     "evaluate storage": "--set max_requests=3000 --limit 2",
     "evaluate missions": "--limit 1 --seconds 0.05",
-    "evaluate budget": "--limit 1",
+    "evaluate budget/rounds": "--limit 1",
     "evaluate voting-curves": "",
 }
 REAL_DATA = ("t1", "published", "six_disks", "dcmrta", "heteromrta", "boinf", "math")

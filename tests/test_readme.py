@@ -18,6 +18,7 @@ from benchmarks.leaderboard import run as leaderboard
 from benchmarks.pages import knapsack_claim, online_agents, overviews, readme_table, recorded_systems
 from benchmarks.pages.marks import ROOT, STORED, problem_pages, replace_table
 from benchmarks.pages.tables import stored_arguments, table_names, table_of
+from benchmarks.smollm import forecast
 from benchmarks.smollm import report as smollm
 from tests.support.follow_pages import with_options
 
@@ -67,7 +68,7 @@ def test_every_table_has_its_results():
     marked_names = re.findall(r"<!-- (\S+):start -->", PROBLEM_PAGES)
 
     assert sorted(marked_names) == sorted(
-        [*table_names(), *smollm.tables(), online_agents.NAME, knapsack_claim.TABLE_NAME]
+        [*table_names(), *smollm.tables(), forecast.TABLE_NAME, online_agents.NAME, knapsack_claim.TABLE_NAME]
     )
     assert "vm-instances" in marked_names
 

@@ -1,5 +1,6 @@
 """The policy of benchmarks/smollm is the pretrained model, its shortcuts are exact, and a short run learns."""
 
+from functools import partial
 from importlib.util import find_spec
 
 import numpy as np
@@ -8,12 +9,15 @@ import torch
 
 from allocenv.problems.budget.instances.recorded import load_log
 from benchmarks.smollm.questions import make_questions, split
-from benchmarks.smollm.runs import MAIN_RATE, METHODS_BY_RATE, MODEL, Run
+from benchmarks.smollm.runs import MAIN_RATE, MODEL, Run, read_runs
+from benchmarks.smollm.samplers import METHODS
+from tests.support.own_sampler import page_blocks, write_page_sampler
 
 if find_spec("transformers"):
     from transformers import AutoModelForCausalLM, AutoTokenizer
 
     from benchmarks.smollm import grpo
+    from benchmarks.smollm import run as command
     from benchmarks.smollm.model import Policy
     from benchmarks.smollm.run import write_log
 
@@ -79,13 +83,30 @@ def test_the_loss_keeps_a_second_digit_after_a_right_first_one_and_otherwise_dra
     assert mean_log_probability([wrong_digit, 0]) == pytest.approx(drawn.item(), abs=0.05)
 
 
-@pytest.mark.parametrize("method", METHODS_BY_RATE[MAIN_RATE])
+@pytest.mark.parametrize("method", METHODS)
 def test_every_method_spends_the_same_rollouts_on_half_of_the_questions(policy, method):
     _, log = grpo.train(policy, QUESTIONS, Run(method, MAIN_RATE, seed=0), n_steps=4, n_rollouts=24)
     training, held_out = split(QUESTIONS, seed=0)
 
     assert sum(group.rollouts for group in log) == 4 * 24
     assert {group.prompt_id for group in log} <= set(training) - set(held_out)
+
+
+def test_the_sampler_on_the_page_trains_the_model_by_the_command_on_the_page(policy, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.syspath_prepend(tmp_path)
+    write_page_sampler()
+    (line,) = (block for block in page_blocks("bash") if block.startswith("python -m benchmarks.smollm.run"))
+
+    monkeypatch.setattr("sys.argv", line.split()[2:])
+    monkeypatch.setattr(command, "make_questions", lambda: QUESTIONS)
+    monkeypatch.setattr(command, "Policy", lambda prompts: policy)
+    monkeypatch.setattr(grpo, "train", partial(grpo.train, n_steps=4, n_rollouts=24))
+    monkeypatch.setattr(torch, "set_flush_denormal", lambda mode: None)  # it would outlast this test
+    command.main()
+
+    assert Run("my_method:SkipSolved", MAIN_RATE, 42936) in read_runs(tmp_path / "out" / "smollm" / "runs.jsonl")
+    assert "over equal_3, on 6 seeds" in capsys.readouterr().out
 
 
 def test_a_short_run_learns_and_repeats_exactly(policy, tmp_path):

@@ -174,7 +174,8 @@ def test_the_default_table_starts_from_groups_of_3_and_shows_knapsack_rl():
 
 
 @pytest.mark.slow
-def test_the_sampler_on_the_page_is_evaluated_by_the_command_on_the_page(succeeds):
+def test_the_sampler_on_the_page_is_evaluated_by_the_command_on_the_page(succeeds, tmp_path, monkeypatch):
+    monkeypatch.syspath_prepend(tmp_path)
     write_page_sampler()
     command = next(
         block for block in page_blocks("bash") if block.startswith("allocenv evaluate budget/rounds --agent")
