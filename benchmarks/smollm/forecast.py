@@ -44,11 +44,9 @@ MARKERS = {
 }
 #: In points, for the labels that would otherwise overlap
 LABEL_OFFSETS = {
-    "mopps": (7, -13),
-    "gvm": (-7, -13),
-    "knapsack_rl": (-7, 5),
-    "oracle_rates": (-7, 5),
-    "retry_one_source": (-7, 5),
+    **dict.fromkeys(("equal_3", "gvm", "oracle_rates", "retry", "retry_one_source"), (-9, 3)),
+    **dict.fromkeys(("mopps", "rounds"), (7, -13)),
+    "knapsack_rl": (-2, -53),
 }
 USUAL_LABEL_OFFSET = (7, 5)
 
@@ -108,7 +106,7 @@ def table() -> str:
         f"{len(real_comparison().seeds)} seeds of the table of all methods below. The rank correlation (Spearman's) is "
         f"{rank_correlation(gains):.2f} over these methods and {REFERENCE}."
     )
-    return f"{markdown_grid(['method', 'simulated', 'SmolLM2', 'its result was'], rows)}\n\n{footer}\n"
+    return f"{markdown_grid(['method', 'simulated', 'SmolLM2', 'role'], rows)}\n\n{footer}\n"
 
 
 def picture() -> Figure:
@@ -126,7 +124,7 @@ def picture() -> Figure:
     axes.set_title(f"Simulated and real gains over groups of 3 (rank correlation {rank_correlation(gains):.2f})")
     axes.set_xlabel("simulated in budget/rounds (points of accuracy, with 95% intervals)")
     axes.set_ylabel("measured on SmolLM2-135M (points of accuracy)")
-    axes.margins(x=0.12)
+    axes.margins(x=0.15)
     axes.spines[["top", "right"]].set_visible(False)
     axes.legend(frameon=False, loc="upper left", fontsize=9)
     return figure
