@@ -75,7 +75,7 @@ def test_random_episodes_agree_with_the_reference(seed, n_prompts, n_offered, ma
 def test_estimates_agree_with_the_reference(visits):
     sources = np.array([0, 0, 1, 1, 1, 2], np.int32)
     groups = [(prompt, min(correct, size), size, tokens) for prompt, correct, size, tokens in visits]
-    beliefs = allocate_beliefs(1, len(sources), n_sources=3, n_recent_rewards=4)
+    beliefs = allocate_beliefs(1, len(sources), n_sources=3)
     reset_beliefs(beliefs, 0, sources, guessed_length=50.0)
     for prompt, n_correct, n_rollouts, tokens in groups:
         record_group(beliefs, 0, prompt, float(n_correct), n_rollouts, float(tokens))
@@ -84,7 +84,7 @@ def test_estimates_agree_with_the_reference(visits):
         assert estimate(beliefs, 0, prompt)[:3] == pytest.approx(reference.estimate(groups, sources, prompt, 50.0))
 
         rewards = [correct / size for other, correct, size, _ in groups if other == prompt for _ in range(size)]
-        np.testing.assert_allclose(beliefs.recent_rewards[0, prompt], (rewards[::-1] + [np.nan] * 4)[:4], rtol=1e-6)
+        np.testing.assert_allclose(beliefs.recent_rewards[0, prompt], (rewards[::-1] + [np.nan] * 16)[:16], rtol=1e-6)
 
 
 @given(st.floats(0.01, 50), st.floats(0.01, 50), st.integers(2, 128), st.floats(0, 10))
