@@ -112,7 +112,8 @@ def main() -> None:
         runs = default_runs(commit, args.methods, args.rates)
     train_missing(runs, args.folder, commit)
 
-    outcomes = read_runs(STORED_RUNS) | read_runs(args.folder / STORED_RUNS.name)
+    outcomes = {run: outcome for run, outcome in read_runs(STORED_RUNS).items() if run.method == REFERENCE}
+    outcomes |= read_runs(args.folder / STORED_RUNS.name)
     for method, rate in dict.fromkeys((run.method, run.learning_rate) for run in runs):
         if method != REFERENCE and rate in args.rates:
             print(Comparison(outcomes, rate, (method, REFERENCE)).summary(method))

@@ -1,11 +1,24 @@
 """The page shows the stored runs of benchmarks/smollm, with paired differences."""
 
+import numpy as np
 import pytest
 
+import allocenv
+from allocenv.core.reporting.statistics import difference_interval
 from benchmarks.pages.marks import page_of
 from benchmarks.smollm import forecast, report
-from benchmarks.smollm.runs import DELETED_METHODS, LOW_RATE, MAIN_RATE, METHODS_BY_RATE, Outcome, Run
+from benchmarks.smollm.runs import (
+    DELETED_METHODS,
+    LOW_RATE,
+    MAIN_RATE,
+    METHODS_BY_RATE,
+    STORED_RUNS,
+    Outcome,
+    Run,
+    read_runs,
+)
 from benchmarks.smollm.samplers import METHODS
+from tests.support.own_sampler import PAGE, write_page_sampler
 
 
 def test_the_page_shows_the_stored_runs():
@@ -29,6 +42,26 @@ def test_the_stored_simulation_can_be_repeated():
     first_objectives = {method: objectives[:1] for method, objectives in forecast.stored_simulation().items()}
 
     assert forecast.simulate(n_instances=1) == first_objectives
+
+
+@pytest.mark.slow
+def test_the_pages_give_the_results_of_their_example_of_a_users_method(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.syspath_prepend(tmp_path)
+    write_page_sampler()
+    name = "my_method:SkipSolved"
+
+    rows = allocenv.evaluate("budget/rounds", {name: name}, against=[], limit=forecast.N_INSTANCES).rows
+    objectives = np.array([-row.objective for row in rows])
+    simulated = difference_interval(objectives - forecast.stored_simulation()[report.REFERENCE])
+    real = report.Comparison(read_runs(STORED_RUNS), MAIN_RATE, (name, report.REFERENCE)).gain(name)
+    correlation = forecast.rank_correlation(forecast.stored_gains() | {name: forecast.Gains(simulated, real)})
+
+    results_page = page_of(forecast.TABLE_NAME).read_text("utf-8")
+    assert f"rank correlation falls to {correlation:.2f}" in results_page
+    for page in (results_page, PAGE.read_text("utf-8")):
+        assert f"{-simulated.mean:.1f} points in the simulation" in page
+        assert f"{-real.mean:.1f} ± {real.margin:.1f} on SmolLM2" in page
 
 
 def test_differences_are_paired_over_the_seeds_that_all_methods_have():
