@@ -16,7 +16,7 @@ from allocenv.problems.budget.model import State
 from allocenv.problems.budget.problem import Budget
 from allocenv.problems.budget.reward import GRPO_GROUP
 from allocenv.problems.budget.solvers.planned import PlannedPolicy, equal_groups
-from allocenv.problems.budget.solvers.registry import EQUAL_GROUP_SIZES, RULE_NAME, UNEQUAL_GROUP_RULES
+from allocenv.problems.budget.solvers.registry import RULE_NAME
 from allocenv.utils.errors import one_line
 from allocenv.utils.notes import Note, Weight
 
@@ -32,16 +32,8 @@ COLUMNS = (
     Column("largest group", "largest_group", digits=0, interval=False, brief=False),
 )
 CAPTION = (
-    "Value is a proxy for how much a language model would learn from the rollouts. Effective gradients, a metric from "
-    "the Knapsack RL paper, is the percentage of rollouts whose group has both correct and incorrect answers."
-)
-
-NON_SELECTING_METHODS = {*EQUAL_GROUP_SIZES, *UNEQUAL_GROUP_RULES, "random"}
-SELECTION_CAUTION = Note(
-    "try Allocator's default rule, retry, first, which this simulation cannot express. In real training of a small "
-    "language model, it learned faster than equal groups of 3, and those were at least as good as selecting prompts. "
-    "A simulated log overrates the methods that select prompts.",
-    Weight.CAUTION,
+    "Value is a proxy that has not predicted real training, unlike the objective of budget/rounds. Effective "
+    "gradients, a metric from the Knapsack RL paper, is the percentage of rollouts whose group has both outcomes."
 )
 
 
@@ -55,8 +47,7 @@ def table(problem: Budget, instances: Mapping[str, Instance], rows: Sequence[Row
     usual_objective = float(np.mean(usual_costs)) or np.nan
 
     rows = [replace(row, metrics={**row.metrics, "relative_value": row.objective / usual_objective}) for row in rows]
-    is_overrated = problem.source_logs and any(row.method not in NON_SELECTING_METHODS for row in rows)
-    return OwnTable(rows, COLUMNS, CAPTION, notes=[SELECTION_CAUTION] if is_overrated else [])
+    return OwnTable(rows, COLUMNS, CAPTION, notes=())
 
 
 def notes(problem: Budget, instances: Sequence[Instance]) -> list[Note]:
@@ -110,7 +101,7 @@ REPORT = Report(
     metric_labels=METRIC_LABELS,
     baselines=lambda problem: BASELINES,
     notes=notes,
-    advice_caveat="Judging by the simulation alone",
+    advice_caveat="In this environment",
     excerpt=excerpt,
     table=table,
     clock=Clock("tokens, in % of the budget", read_clock),

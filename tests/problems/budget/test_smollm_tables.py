@@ -1,13 +1,67 @@
 """The page shows the stored runs of benchmarks/smollm, with paired differences."""
 
+import numpy as np
+import pytest
+
+import allocenv
+from allocenv.core.reporting.statistics import difference_interval
 from benchmarks.pages.marks import page_of
-from benchmarks.smollm import report
-from benchmarks.smollm.runs import LOW_RATE, METHODS_BY_RATE, Outcome, Run
+from benchmarks.smollm import forecast, report
+from benchmarks.smollm.runs import (
+    DELETED_METHODS,
+    LOW_RATE,
+    MAIN_RATE,
+    METHODS_BY_RATE,
+    STORED_RUNS,
+    Outcome,
+    Run,
+    read_runs,
+)
+from benchmarks.smollm.samplers import METHODS
+from tests.support.own_sampler import PAGE, write_page_sampler
 
 
 def test_the_page_shows_the_stored_runs():
-    for name, table in report.tables().items():
+    for name, table in (report.tables() | {forecast.TABLE_NAME: forecast.table()}).items():
         assert table in page_of(name).read_text(encoding="utf-8")
+
+
+def test_every_method_that_can_run_has_stored_runs_and_only_the_deleted_ones_cannot():
+    assert set(METHODS_BY_RATE[MAIN_RATE]) == {*METHODS, *DELETED_METHODS}
+
+
+def test_the_simulation_ranks_the_methods_as_real_training_does():
+    gains = forecast.stored_gains()
+
+    assert set(gains) == set(METHODS)
+    assert forecast.rank_correlation(gains) >= 0.8
+
+
+@pytest.mark.slow
+def test_the_stored_simulation_can_be_repeated():
+    first_objectives = {method: objectives[:1] for method, objectives in forecast.stored_simulation().items()}
+
+    assert forecast.simulate(n_instances=1) == first_objectives
+
+
+@pytest.mark.slow
+def test_the_pages_give_the_results_of_their_example_of_a_users_method(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.syspath_prepend(tmp_path)
+    write_page_sampler()
+    name = "my_method:SkipSolved"
+
+    rows = allocenv.evaluate("budget/rounds", {name: name}, against=[], limit=forecast.N_INSTANCES).rows
+    objectives = np.array([-row.objective for row in rows])
+    simulated = difference_interval(objectives - forecast.stored_simulation()[report.REFERENCE])
+    real = report.Comparison(read_runs(STORED_RUNS), MAIN_RATE, (name, report.REFERENCE)).gain(name)
+    correlation = forecast.rank_correlation(forecast.stored_gains() | {name: forecast.Gains(simulated, real)})
+
+    results_page = page_of(forecast.TABLE_NAME).read_text("utf-8")
+    assert f"rank correlation falls to {correlation:.2f}" in results_page
+    for page in (results_page, PAGE.read_text("utf-8")):
+        assert f"{-simulated.mean:.1f} points in the simulation" in page
+        assert f"{-real.mean:.1f} ± {real.margin:.1f} on SmolLM2" in page
 
 
 def test_differences_are_paired_over_the_seeds_that_all_methods_have():
