@@ -7,8 +7,10 @@ import pytest
 
 from allocenv.core.reporting.statistics import Interval, difference_interval
 from allocenv.evaluation.files.result_files import read_results
+from benchmarks.clusters import changing
 from benchmarks.pages import knapsack_claim, online_agents, readme_table, recorded_systems
 from benchmarks.pages.marks import STORED
+from benchmarks.smollm import forecast
 from benchmarks.smollm import report as smollm
 from benchmarks.smollm.runs import MAIN_RATE, STORED_RUNS, read_runs
 
@@ -33,10 +35,10 @@ def accuracies(measure, *methods):
 
 
 def test_the_agent_leads_on_googles_clusters():
-    difference, heuristic = on_recorded_system("google-chunks")
+    difference, _ = on_recorded_system("google-chunks")
 
     assert difference.high < 0
-    assert f"lead the best heuristic by {-difference.mean / heuristic:.0%} on Google's" in README
+    assert "beat the best heuristic on Google's" in README
 
 
 def test_the_agent_ties_on_emergency_calls():
@@ -47,7 +49,7 @@ def test_the_agent_trails_on_disks_but_not_significantly():
     difference, heuristic = on_recorded_system("hosting-placement")
 
     assert difference.low < 0
-    assert f"trail it by {difference.mean / heuristic:.0%} on disk traces" in README
+    assert f"the agent that places data trails it by {difference.mean / heuristic:.0%}" in README
 
 
 def test_the_accuracies_of_the_language_model_are_those_of_the_same_seeds():
@@ -55,9 +57,24 @@ def test_the_accuracies_of_the_language_model_are_those_of_the_same_seeds():
 
     assert difference_interval(retry - rounds).low > 0
     assert difference_interval(rounds - equal_groups).low > 0
-    assert f"is {retry.mean():.1%} with that rule, {equal_groups.mean():.1%} if all prompts get equally many" in README
-    assert f"{agent.mean():.1%} with the default budget agent" in README
-    assert f"the model reaches {rounds.mean():.1%}" in README
+    assert difference_interval(equal_groups - agent).low > 0
+    assert f"is {retry.mean():.1%} with that rule, and {rounds.mean():.1%} with our agent for" in README
+
+
+def test_the_simulation_predicted_the_losses_of_three_methods():
+    gains = forecast.stored_gains()
+    predicted = [gains[method] for method, role in forecast.ROLES.items() if role == forecast.FORECAST]
+
+    assert len(predicted) == 3
+    assert all(gain.simulated.high < 0 and gain.real.high < 0 for gain in predicted)
+
+
+def test_the_agent_leads_planning_anew_on_a_changing_cluster():
+    gains = changing.stored_gains(max(changing.RATES))
+    lead = changing.final_lead(gains, changing.AGENT, changing.PLANNING_ANEW)
+
+    assert lead.low > 0
+    assert f"frees {lead.mean / gains[changing.PLANNING_ANEW][:, -1].mean():.0%} more capacity" in README
 
 
 def test_vmr2l_comes_within_a_percent_of_the_optimum():
@@ -81,7 +98,7 @@ def test_the_task_paper_beats_the_genetic_algorithm_only_with_our_changes():
     earned = mean_objectives("task-members")
 
     assert earned["preassign_sac"] < earned["round_genetic"]
-    assert f"wins by {earned['preassign'] / earned['round_genetic'] - 1:.0%} after" in README
+    assert f"wins by {earned['preassign'] / earned['round_genetic'] - 1:.0%} with" in README
 
 
 def test_knapsack_rl_gets_more_useful_rollouts_but_no_higher_accuracy():
