@@ -68,6 +68,9 @@ def test_the_simulation_predicted_the_losses_of_three_methods():
     assert len(predicted) == 3
     assert all(gain.simulated.high < 0 and gain.real.high < 0 for gain in predicted)
 
+    example = smollm.Comparison(read_runs(STORED_RUNS), MAIN_RATE, ("my_method:SkipSolved", smollm.REFERENCE))
+    assert f"cost the real model {-example.gain('my_method:SkipSolved').mean:.0f} points" in README
+
 
 def test_the_agent_leads_planning_anew_on_a_changing_cluster():
     gains = changing.stored_gains(max(changing.RATES))
@@ -98,7 +101,7 @@ def test_the_task_paper_beats_the_genetic_algorithm_only_with_our_changes():
     earned = mean_objectives("task-members")
 
     assert earned["preassign_sac"] < earned["round_genetic"]
-    assert f"wins by {earned['preassign'] / earned['round_genetic'] - 1:.0%} with" in README
+    assert f"earns {earned['preassign'] / earned['round_genetic'] - 1:.0%} more than the genetic algorithm" in README
 
 
 def test_knapsack_rl_gets_more_useful_rollouts_but_no_higher_accuracy():
