@@ -126,7 +126,7 @@ def reserve_cpus(n_cpus: int, purpose: str, count_fn: Callable[[int], int] = lam
 
     Args:
         n_cpus: what each process needs.
-        purpose: what a process is for, such as "a trial".
+        purpose: what a process is for, such as "a shard".
         count_fn: the number of processes to reserve, given the number for which there is room.
     """
     import ray
