@@ -9,7 +9,7 @@ from pathlib import Path
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-from allocenv.agents.config import RunConfig
+from allocenv.agents.config import RunConfig, format_assignments
 from allocenv.agents.config.commands import OTHER_DATA, program_words
 from allocenv.agents.tuning.trials import COMPLETE, PRUNED, Trial, best_trial, rank_trials
 from allocenv.core.reporting.differences import format_difference
@@ -90,7 +90,14 @@ def conclusion(config: RunConfig, folder: Path, trials: Sequence[Trial], best: T
         result = f"{best.name} is {format_difference(best.objective - own.objective, own.objective)} than the config"
 
     runs = dict.fromkeys(folder / trial.name for trial in (best, own) if trial.state == COMPLETE)
-    command = command_line(*program_words(), "evaluate", *runs, *([] if is_testable else ["--instances", OTHER_DATA]))
+    options = [] if is_testable else ["--instances", OTHER_DATA]
+
+    # All trials were validated on the config's problem, whereas `evaluate` would give each its own parameters.
+    for key, value in own.values.items():
+        if key.startswith("params.") and best.values[key] != value:
+            options += ["--set", *format_assignments({key.removeprefix("params."): value})]
+
+    command = command_line(*program_words(), "evaluate", *runs, *options)
     return f"{result} on the validation instances. To test it on new ones: {command}"
 
 

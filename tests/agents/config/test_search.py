@@ -45,6 +45,13 @@ def test_a_range_suggests_floats_integers_or_choices(file):
     ]
 
 
+@pytest.mark.parametrize(("key", "low", "high"), [("agent_params.gae_lambda", 0, 1), ("train.reward_scale", 1, 2)])
+def test_a_range_of_a_float_is_continuous_even_if_its_ends_are_whole_numbers(key, low, high):
+    config = RunConfig.load("vm/ppo", {"search": {key: {"low": low, "high": high}}})
+
+    assert config.search[key].suggest(EchoTrial(), key)[0] == "suggest_float"
+
+
 def test_a_written_config_leaves_the_search_out(file, tmp_path):
     config = RunConfig.load(file)
 

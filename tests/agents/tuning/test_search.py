@@ -24,6 +24,7 @@ from allocenv.agents.tuning.journal import Journal
 from allocenv.agents.tuning.report import read_trials
 from allocenv.agents.tuning.run import run_tuning, validate_same_search
 from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, RUNNING, STOPPED, best_trial
+from allocenv.evaluation.files.result_files import read_results
 from allocenv.problems.registry import REGISTRY
 from allocenv.utils.files.folders import holds_data
 from tests.support.own_inputs import write_day, write_days
@@ -166,6 +167,19 @@ def test_a_default_range_that_excludes_the_configs_value_is_left_out(succeeds):
     folder = Path("runs/budget/two_stage/mine-tune")
     assert RunConfig.of_run(folder / "trial-0001").agent_params.gamma == 0
     assert "train.learning_rate" in read_trials(folder)[0]
+    assert "agent_params.gae_lambda" not in read_trials(folder)[0]  # it has no effect without a discount
+
+
+@pytest.mark.slow
+def test_the_suggested_test_plays_the_problem_on_which_the_trials_were_compared(config, succeeds, capsys):
+    config = replace(config, search={"params.max_moves": SearchRange(choices=(1,))})
+    tune(config, Path("search"), n_trials=2, objectives=[2.0] * EVALUATIONS_PER_TRIAL + [1.0])
+    command = shlex.split(last_line(capsys).rpartition(": allocenv ")[2], posix=False)
+
+    succeeds(*command, "--limit", 2, "--against", "naive", "--out", "test")
+
+    results = read_results(Path("test"))
+    assert {"trial-0000", "trial-0001"} <= set(results.methods)
 
 
 @pytest.mark.slow
@@ -375,4 +389,4 @@ def test_the_results_of_the_command_can_be_trained_and_compared(tiny_file, cli, 
 
 
 def test_a_config_without_a_search_is_refused(tiny_file, fails):
-    assert "search: found None, expected a table [search]" in fails("tune", tiny_file())
+    assert "has no default ranges to search. Add a table [search]" in fails("tune", tiny_file())
