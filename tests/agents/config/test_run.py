@@ -188,12 +188,21 @@ def test_another_optimiser_replaces_our_learning_rate_but_not_the_users():
         ("[train]\ngamma = 0.1", r"under \[agent_params\], as agent_params.gamma"),
         ("[train]\nn_pms = 4", r"under \[params\], as params.n_pms"),
         ("[train]\nseed = 4", "at the top"),
+        ("[own_data]\nent_coef = 0.5", r"under \[agent_params\], as agent_params.ent_coef"),
+        ("[own_data]\nseed = 4", "at the top"),
     ],
 )
 def test_a_key_in_the_wrong_table_is_sent_to_the_right_one(entry, place, header, file):
     file.write_text(f'problem = "vm"\nagent = "maskable_ppo"\n{header}\n{entry}')
 
     with pytest.raises(ConfigError, match=f"It belongs {place}"):
+        RunConfig.load(file)
+
+
+def test_an_unknown_key_at_the_end_of_a_copy_is_refused_although_its_table_is_not_in_use(file):
+    file.write_text(find_config("budget/two_stage").read_text("utf-8") + "nonsense = 1")
+
+    with pytest.raises(ConfigError, match=r"there is no key own_data\.nonsense"):
         RunConfig.load(file)
 
 
