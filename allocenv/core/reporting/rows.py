@@ -81,7 +81,7 @@ class Column:
     interval: bool = True
     brief: bool = True  # also shown in a terminal, which has room for about five columns
     is_main: bool = False  # shown there even without the details, beside the objective
-    is_absolute: bool = False  # known not to depend on the other rows, so `compare` may join tables that have it
+    is_absolute: bool = False  # independent of the other rows: shown even if all agree, and `compare` may join tables
 
 
 def pack_plan(actions: IntArray) -> str:

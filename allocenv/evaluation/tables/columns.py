@@ -133,7 +133,8 @@ def metric_cells(summary: MethodSummary, results: ResultData, brief: bool = Fals
         margin = round(metric.margin, column.digits)
         interval = f"± {margin:,.{column.digits}f}" if margin > 0 else ""
         if column.brief or not brief:
-            cells.append(Cell(column.header, f"{metric.mean:,.{column.digits}f}", metric.mean, interval, optional=True))
+            text = f"{metric.mean:,.{column.digits}f}"
+            cells.append(Cell(column.header, text, metric.mean, interval, optional=not column.is_absolute))
     return cells
 
 

@@ -30,8 +30,9 @@ class ClosingDesk(Jobs):
         return replace(view, legal=view.legal & (desk.n_served == 0))
 
 
-def test_a_users_metrics_are_in_the_details_and_the_markdown_table(succeeds):
-    command = ("evaluate", f"{__name__}:MeteredJobs", "--against", "first_fit", "--limit", 2)
+@pytest.mark.parametrize("methods", ["first_fit", "first_fit,random"], ids=["one method", "the same for two"])
+def test_a_users_metrics_are_in_the_details_and_the_markdown_table(methods, succeeds):
+    command = ("evaluate", f"{__name__}:MeteredJobs", "--against", methods, "--limit", 2)
 
     assert "joules" not in succeeds(*command)
     for text in (succeeds(*command, "--details", "--out", "out"), Path("out/table.md").read_text(encoding="utf-8")):

@@ -140,6 +140,25 @@ def test_the_default_table_has_the_mean_response(succeeds):
 
     assert out.count(" 7.25") == 2
     assert "The response is" in out
+    assert "undone" not in out
+
+
+def test_the_default_table_shows_the_tasks_that_the_response_leaves_out(succeeds):
+    write_day([{"cost": 5}], [{}, *[{"value": 1}] * 23])
+
+    out = succeeds("evaluate", "task", "--instances", "days", "--against", "greedy,rate")
+
+    assert "undone" in out
+    assert out.count(" 23.0") == 2
+
+
+@pytest.mark.parametrize(
+    ("entity", "task", "is_named"), [({"x": 3}, {}, True), ({"x": 3}, {"x": 0}, False), ({}, {}, False)]
+)
+def test_a_missing_position_is_named_as_an_assumption_if_others_have_one(entity, task, is_named):
+    write_day([entity], [task])
+
+    assert ("(0, 0)" in notes(evaluate())) == is_named
 
 
 def test_needs_do_not_shrink():

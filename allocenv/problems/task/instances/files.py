@@ -24,6 +24,7 @@ ASSUMED_HORIZON = "the horizon leaves time for all tasks"
 ASSUMED_SPEED = "the speed is 1"
 ASSUMED_DECAY = "values do not decay, so a delay costs nothing"
 ASSUMED_START = "the clock starts at the first Unix time"
+ASSUMED_ORIGIN = "entities and tasks without `x` and `y` are at (0, 0)"
 
 
 def read_instance(path: str, overrides: Rules = NO_RULES) -> TaskInstance:
@@ -50,7 +51,9 @@ def read_instance(path: str, overrides: Rules = NO_RULES) -> TaskInstance:
 
     start = _start_time(file)
     rules = _read_rules(file, start)
-    instance = replace(_build(file, start), rules=rules, assumptions=(ASSUMED_START,) if start else ())
+    has_position = {"x" in record.given_fields for record in (*file.entities, *file.tasks)}
+    applies = {ASSUMED_START: start != 0, ASSUMED_ORIGIN: has_position == {True, False}}
+    instance = replace(_build(file, start), rules=rules, assumptions=tuple(text for text in applies if applies[text]))
 
     if (overrides.preset or rules.preset) != PLAIN:
         return instance
