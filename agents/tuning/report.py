@@ -94,7 +94,7 @@ def conclusion(config: RunConfig, folder: Path, trials: Sequence[Trial], best: T
 
     # All trials were validated on the config's problem, whereas `evaluate` would give each its own parameters.
     for key, value in own.values.items():
-        if key.startswith("params.") and best.values[key] != value:
+        if key.startswith("params.") and value not in (None, best.values[key]):  # `--set` cannot express None
             options += ["--set", *format_assignments({key.removeprefix("params."): value})]
 
     command = command_line(*program_words(), "evaluate", *runs, *options)

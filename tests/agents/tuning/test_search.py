@@ -21,9 +21,9 @@ from allocenv.agents.files.checkpoint import read_header
 from allocenv.agents.training.run_dir import find_checkpoint
 from allocenv.agents.training.validation import MeanMetrics
 from allocenv.agents.tuning.journal import Journal
-from allocenv.agents.tuning.report import read_trials
+from allocenv.agents.tuning.report import conclusion, read_trials
 from allocenv.agents.tuning.run import run_tuning, validate_same_search
-from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, RUNNING, STOPPED, best_trial
+from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, RUNNING, STOPPED, Trial, best_trial, own_values
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.problems.registry import REGISTRY
 from allocenv.utils.files.folders import holds_data
@@ -180,6 +180,13 @@ def test_the_suggested_test_plays_the_problem_on_which_the_trials_were_compared(
 
     results = read_results(Path("test"))
     assert {"trial-0000", "trial-0001"} <= set(results.methods)
+
+
+def test_a_parameter_for_which_the_config_has_no_value_can_win(folder):
+    config = RunConfig.load("task", {"search": {"params.horizon": {"choices": [50.0]}}})
+    trials = [Trial(0, COMPLETE, own_values(config), 2.0), Trial(1, COMPLETE, {"params.horizon": 50.0}, 1.0)]
+
+    assert "trial-0001 is 50.0% better" in conclusion(config, folder, trials, trials[1], is_testable=True)
 
 
 @pytest.mark.slow
