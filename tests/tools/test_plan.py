@@ -18,7 +18,7 @@ OPTIONS = {
     "vm": {"seconds": 0.2, "max_moves": 3},
     "storage": {"stack": "lvm", "fast": 0.2},
     "missions": {"seconds": 0.1, "horizon": 300},
-    "budget": {"total": 6},
+    "budget": {"total": 6, "group": 3},
 }
 GENERATOR_OPTIONS = {"vm": ("--machines", 12), "storage": ("--requests", 1200), "missions": ()}
 SEARCH_TIME = re.compile(r"[\d.]+ s\.$", re.MULTILINE)

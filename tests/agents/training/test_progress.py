@@ -39,4 +39,6 @@ def test_each_of_several_runs_gets_a_line_at_its_start_and_at_its_end(cli, tiny_
     _, _, err = cli("train", tiny_file(total_steps=16, n_eval_episodes=1), "--seeds", 2, "--processes", 1)
 
     lines = [line.partition("  ")[2] for line in err.splitlines() if line.startswith("vm ")]
-    assert lines == 2 * ["0% of 16 steps", "done"]
+    assert len(lines) == 4
+    assert lines[::2] == 2 * ["0% of 16 steps"]
+    assert all(re.fullmatch(r"done  fragment rate [\d.]+ → [\d.]+ \(heuristic: [\d.]+\)", line) for line in lines[1::2])
