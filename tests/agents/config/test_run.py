@@ -5,7 +5,7 @@ import pytest
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig, format_assignments, parse_assignments
 from allocenv.agents.config.catalog import config_names, find_config
 from allocenv.agents.config.toml import read_toml
-from allocenv.utils.errors import InputError, UserError
+from allocenv.utils.errors import InputError
 
 SMALL_CONFIG = """
 problem = "vm"
@@ -212,5 +212,5 @@ def test_any_config_takes_a_parameter_at_the_top_but_not_two_values_for_it(heade
     assert RunConfig.load(file).params_in_training.items() >= {"n_pms": 4, "max_moves": 3}.items()
 
     file.write_text(file.read_text() + "n_pms = 5")
-    with pytest.raises(UserError, match="n_pms is set twice"):
+    with pytest.raises(ConfigError, match=f"{file.name}: n_pms: found 4, expected no second value"):
         RunConfig.load(file)
