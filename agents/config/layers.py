@@ -20,6 +20,7 @@ from allocenv.agents.config.overrides import (
     TOP_LEVEL_KEYS,
     apply_override,
     as_entries,
+    distinct_settings,
     dotted_keys,
     is_overridden,
     read_overrides,
@@ -185,18 +186,10 @@ def _with_params_in_table(config: ConfigTables) -> ConfigTables:
     if not names:
         return config
 
-    _reject_second_values(Layer(config.source, as_entries(config.tables)))
     tables = dict(config.tables)
-    params = {**get_table(tables, "params", config.source), **{name: tables.pop(name) for name in names}}
+    moved = [(name, tables.pop(name)) for name in names]
+    params = distinct_settings([*get_table(tables, "params", config.source).items(), *moved], config.source)
     return config._replace(tables=tables | {"params": params})
-
-
-def _reject_second_values(layer: Layer) -> None:
-    """Raise ConfigError if a parameter has one value at the top and another under [params]."""
-    for key, value in layer.entries.items():
-        in_table = layer.entries.get(f"params.{key}", value)
-        if key not in TOP_LEVEL_KEYS and in_table is not value and to_plain(in_table) != to_plain(value):
-            raise ConfigError(layer.source, key, value, "no second value beside the one under [params]. Remove either")
 
 
 def _for_problem(config: ConfigTables, overrides: Layer) -> ConfigTables:
@@ -216,8 +209,7 @@ def _with_form(name: str, entries: Mapping[str, Any]) -> str:
 
 def _checked(layer: Layer, base: ConfigTables) -> Layer:
     """Return a user's layer with full keys, and with existing paths in place of built-in sources of the same name."""
-    _reject_second_values(layer)
-    entries = with_full_keys(layer.entries, base.tables, layer.source)
+    entries = with_full_keys(distinct_settings(layer.entries.items(), layer.source), base.tables, layer.source)
 
     problem, _ = split_form(str(base.tables.get("problem")))
     for key in entries.keys() & {"params.source", "train_params.source"} if problem in PROBLEMS else ():

@@ -33,6 +33,13 @@ def test_an_agent_that_lacks_a_hyperparameter_starts_from_its_own_defaults(origi
     assert config.train == replace(original.train, learning_rate=ADAM_LEARNING_RATE)
 
 
+def test_the_hyperparameters_for_own_data_are_dropped_with_the_others():
+    own_data = RunConfig.load("storage/two_stage", {"agent": DQN}).own_data
+
+    assert "train.total_steps" in own_data
+    assert "agent_params.ent_coef" not in own_data
+
+
 def test_a_dictionary_changes_its_agent_as_a_file_does(original):
     config = RunConfig.load(original.to_dict(), {"agent": DQN})
     assert config == RunConfig.load("vm/maskable_ppo", {"agent": DQN})

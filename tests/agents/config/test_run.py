@@ -199,10 +199,11 @@ def test_a_key_in_the_wrong_table_is_sent_to_the_right_one(entry, place, header,
         RunConfig.load(file)
 
 
-def test_an_unknown_key_at_the_end_of_a_copy_is_refused_although_its_table_is_not_in_use(file):
-    file.write_text(find_config("budget/two_stage").read_text("utf-8") + "nonsense = 1")
+@pytest.mark.parametrize("key", ["nonsense", "train.learning_rat", "trian.learning_rate", "train_params.nonsense"])
+def test_an_unknown_key_at_the_end_of_a_copy_is_refused_although_its_table_is_not_in_use(key, file):
+    file.write_text(find_config("budget/two_stage").read_text("utf-8") + f"{key} = 1")
 
-    with pytest.raises(ConfigError, match=r"there is no key own_data\.nonsense"):
+    with pytest.raises(ConfigError, match=f"there is no key own_data.{key}"):
         RunConfig.load(file)
 
 
@@ -212,5 +213,5 @@ def test_any_config_takes_a_parameter_at_the_top_but_not_two_values_for_it(heade
     assert RunConfig.load(file).params_in_training.items() >= {"n_pms": 4, "max_moves": 3}.items()
 
     file.write_text(file.read_text() + "n_pms = 5")
-    with pytest.raises(ConfigError, match=f"{file.name}: n_pms: found 4, expected no second value"):
+    with pytest.raises(ConfigError, match=f"{file.name}: .*n_pms: found [45], expected only one value"):
         RunConfig.load(file)
