@@ -90,15 +90,21 @@ def conclusion(config: RunConfig, folder: Path, trials: Sequence[Trial], best: T
         result = f"{best.name} is {format_difference(best.objective - own.objective, own.objective)} than the config"
 
     runs = dict.fromkeys(folder / trial.name for trial in (best, own) if trial.state == COMPLETE)
-    options = [] if is_testable else ["--instances", OTHER_DATA]
-
-    # All trials were validated on the config's problem, whereas `evaluate` would give each its own parameters.
-    for key, value in own.values.items():
-        if key.startswith("params.") and value not in (None, best.values[key]):  # `--set` cannot express None
-            options += ["--set", *format_assignments({key.removeprefix("params."): value})]
+    options = _comparison_options(own, best) if len(runs) > 1 else []
+    if not is_testable:
+        options += ["--instances", OTHER_DATA]
 
     command = command_line(*program_words(), "evaluate", *runs, *options)
     return f"{result} on the validation instances. To test it on new ones: {command}"
+
+
+def _comparison_options(own: Trial, best: Trial) -> list[str]:
+    """Return the options with which `evaluate` compares the winner with the config, on the config's problem."""
+    changed_keys = [key for key in own.values if key.startswith("params.") and own.values[key] != best.values[key]]
+    params = {key.removeprefix("params."): own.values[key] for key in changed_keys}
+    if None in params.values():  # `--set` cannot express that, so each run is evaluated on its own problem
+        return []
+    return ["--reference", own.name, *(f"--set={assignment}" for assignment in format_assignments(params))]
 
 
 def _format_csv(trials: Sequence[Trial], keys: Sequence[str], label: ObjectiveLabel) -> str:

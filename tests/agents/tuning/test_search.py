@@ -176,8 +176,10 @@ def test_the_suggested_test_plays_the_problem_on_which_the_trials_were_compared(
     tune(config, Path("search"), n_trials=2, objectives=[2.0] * EVALUATIONS_PER_TRIAL + [1.0])
     command = shlex.split(last_line(capsys).rpartition(": allocenv ")[2], posix=False)
 
-    succeeds(*command, "--limit", 2, "--against", "naive", "--out", "test")
+    table = succeeds(*command, "--limit", 2, "--against", "naive", "--out", "test")
 
+    header = next(line for line in table.splitlines() if line.startswith("method"))
+    assert header.split()[-1] == "trial-0000"
     results = read_results(Path("test"))
     assert {"trial-0000", "trial-0001"} <= set(results.methods)
 
@@ -186,7 +188,10 @@ def test_a_parameter_for_which_the_config_has_no_value_can_win(folder):
     config = RunConfig.load("task", {"search": {"params.horizon": {"choices": [50.0]}}})
     trials = [Trial(0, COMPLETE, own_values(config), 2.0), Trial(1, COMPLETE, {"params.horizon": 50.0}, 1.0)]
 
-    assert "trial-0001 is 50.0% better" in conclusion(config, folder, trials, trials[1], is_testable=True)
+    line = conclusion(config, folder, trials, trials[1], is_testable=True)
+
+    assert "trial-0001 is 50.0% better" in line
+    assert "--reference" not in line  # the two runs are evaluated on different problems
 
 
 @pytest.mark.slow
