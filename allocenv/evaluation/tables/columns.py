@@ -134,14 +134,15 @@ def metric_cells(summary: MethodSummary, results: ResultData, brief: bool = Fals
         interval = f"± {margin:,.{column.digits}f}" if margin > 0 else ""
         if column.brief or not brief:
             text = f"{metric.mean:,.{column.digits}f}"
-            cells.append(Cell(column.header, text, metric.mean, interval, optional=not column.is_absolute))
+            is_optional = not (column.is_main or column.is_absolute)
+            cells.append(Cell(column.header, text, metric.mean, interval, is_optional))
     return cells
 
 
 def main_metric_cells(summary: MethodSummary, results: ResultData) -> list[Cell]:
     """Return the cells of those own columns that even the short table has."""
     cells = zip(results.columns, metric_cells(summary, results), strict=True)
-    return [cell._replace(optional=False) for column, cell in cells if column.is_main]
+    return [cell for column, cell in cells if column.is_main]
 
 
 def proof_cell(summary: MethodSummary) -> Cell:

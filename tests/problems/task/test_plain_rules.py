@@ -143,17 +143,19 @@ def test_the_default_table_has_the_mean_response(succeeds):
     assert "undone" not in out
 
 
-def test_the_default_table_shows_the_tasks_that_the_response_leaves_out(succeeds):
+@pytest.mark.parametrize("options", [(), ("--details",)], ids=["default", "details"])
+def test_the_table_shows_the_tasks_that_the_response_leaves_out(options, succeeds):
     write_day([{"cost": 5}], [{}, *[{"value": 1}] * 23])
 
-    out = succeeds("evaluate", "task", "--instances", "days", "--against", "greedy,rate")
+    out = succeeds("evaluate", "task", "--instances", "days", "--against", "greedy,rate", *options)
 
     assert "undone" in out
     assert out.count(" 23.0") == 2
 
 
 @pytest.mark.parametrize(
-    ("entity", "task", "is_named"), [({"x": 3}, {}, True), ({"x": 3}, {"x": 0}, False), ({}, {}, False)]
+    ("entity", "task", "is_named"),
+    [({"x": 3}, {}, True), ({"y": 3}, {}, True), ({"x": 3}, {"x": 0}, False), ({}, {}, False)],
 )
 def test_a_missing_position_is_named_as_an_assumption_if_others_have_one(entity, task, is_named):
     write_day([entity], [task])

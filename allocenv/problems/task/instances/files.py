@@ -51,9 +51,7 @@ def read_instance(path: str, overrides: Rules = NO_RULES) -> TaskInstance:
 
     start = _start_time(file)
     rules = _read_rules(file, start)
-    has_position = {"x" in record.given_fields for record in (*file.entities, *file.tasks)}
-    applies = {ASSUMED_START: start != 0, ASSUMED_ORIGIN: has_position == {True, False}}
-    instance = replace(_build(file, start), rules=rules, assumptions=tuple(text for text in applies if applies[text]))
+    instance = replace(_build(file, start), rules=rules, assumptions=_assumptions(file, start))
 
     if (overrides.preset or rules.preset) != PLAIN:
         return instance
@@ -75,6 +73,16 @@ def _start_time(file: "MissionFile") -> float:
     if first["arrival"] <= MAX_NUMBER:
         raise first.error("arrival", first["arrival"], "a Unix time, like the other arrivals")
     return float(first["arrival"])
+
+
+def _assumptions(file: "MissionFile", start: float) -> tuple[str, ...]:
+    """Return what was assumed about the file's clock and its positions."""
+    assumptions = [ASSUMED_START] if start else []
+
+    has_position = ["x" in record.given_fields or "y" in record.given_fields for record in file.entities + file.tasks]
+    if any(has_position) and not all(has_position):
+        assumptions.append(ASSUMED_ORIGIN)
+    return tuple(assumptions)
 
 
 def _read_rules(file: "MissionFile", start: float) -> Rules:
