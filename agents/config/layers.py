@@ -110,9 +110,10 @@ class ConfigLayers:
             layers = cls._on_built_in(f"{problem}/{agent}", Layer(file.source, as_entries(entries)), changes)
             return replace(layers, base=layers.base._replace(source=file.source, short_name=file.short_name))
 
-        base = _for_problem(with_agent(_with_params_in_table(file), _chosen(changes, "agent")), changes)
+        file = _with_params_in_table(file)
+        base = _for_problem(with_agent(file, _chosen(changes, "agent")), changes)
         if inherits and is_known:
-            edits = _checked(Layer(file.source, _edits_of_copy(base)), base)
+            edits = _checked(Layer(file.source, _edits_of_copy(file)), base)
             return cls(base, file=edits, overrides=_checked(changes, base))
         return cls(base, overrides=_checked(changes, base), stands_alone=True)
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig
+from allocenv.agents.config.catalog import find_config
 from allocenv.agents.nn.optimizers import ADAM_LEARNING_RATE
 from allocenv.agents.registry import agent_class
 
@@ -38,6 +39,27 @@ def test_the_hyperparameters_for_own_data_are_dropped_with_the_others():
 
     assert "train.total_steps" in own_data
     assert "agent_params.ent_coef" not in own_data
+
+
+def edited_copy(folder, table, line):
+    file = folder / "copy.toml"
+    text = find_config("storage/two_stage").read_text("utf-8")
+    file.write_text(text.replace(f"\n[{table}]", f"\n[{table}]\n{line}"), "utf-8")
+    return file
+
+
+def test_an_edit_of_a_copy_applies_to_the_new_agent(tmp_path):
+    file = edited_copy(tmp_path, "own_data", "agent_params.gamma = 0.125")
+
+    assert RunConfig.load(file, {"agent": DQN}).own_data["agent_params.gamma"] == 0.125
+
+
+@pytest.mark.parametrize(
+    ("table", "line"), [("agent_params", "clip_range = 0.125"), ("own_data", "agent_params.clip_range = 0.125")]
+)
+def test_an_edit_of_a_copy_is_refused_if_the_new_agent_cannot_use_it(table, line, tmp_path):
+    with pytest.raises(ConfigError, match=r"there is no key .*agent_params\.clip_range"):
+        RunConfig.load(edited_copy(tmp_path, table, line), {"agent": DQN})
 
 
 def test_a_dictionary_changes_its_agent_as_a_file_does(original):
