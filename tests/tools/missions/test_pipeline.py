@@ -466,7 +466,7 @@ def test_a_task_without_needs_takes_anyone(tmp_path):
         ({"entities": [{"abilities": {"WP": 1}}], "tasks": [{"needs": {"wp": 1}}]}, "did you mean 'WP'"),
         ({"entities": [{"abilities": {"WP": 1}}], "tasks": [{"WP": 1}]}, "expected the name need_WP"),
         (town(task={"panel": {"needs": {"1": 1, "3": 1}}}), "an ability that an entity has: 1, 2"),
-        (one_person([{"id": "a", "x": 5}, {"id": "b", "x": 5, "y": 1}]), "x and y: .* expected both"),
+        (one_person([{"id": "a", "x": 5}, {"id": "b", "x": 5, "y": 1}]), "found {'x': 5.0}, expected both"),
         (town(task={"priority": 1}), r"did you mean 'value' \(its priority: .*valuable or urgent"),
         (town(task={"owner": "Ana"}), "only with benchmark rules"),
         (town(entity={"place": 0}), "only together with travel_times"),

@@ -230,7 +230,8 @@ def _validate_same_axes(records: Sequence[MissionRecord]) -> None:
 
     for record in records:
         if ("x" in record.given_fields) != ("y" in record.given_fields):
-            raise record.error("x and y", record.position, "both of them")
+            given = {axis: record[axis] for axis in ("x", "y") if axis in record.given_fields}
+            raise record.error("x and y", given, "both of them")
 
 
 def _validate_geographic(records: Sequence[MissionRecord], needs_positions: bool) -> None:
