@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+from itertools import product
 from pathlib import Path
 
 import numpy as np
@@ -12,6 +13,8 @@ import allocenv
 from allocenv.agents.config import RunConfig, format_assignments
 from allocenv.agents.config.catalog import find_config
 from allocenv.agents.config.layers import ConfigLayers
+from allocenv.agents.config.resolving import read_config
+from allocenv.agents.config.toml import format_toml
 from allocenv.agents.engines.fine_tuning import adapt
 from allocenv.checker.leakage import TRAINED_ON_THESE
 from allocenv.core.instances.own_data import split_files
@@ -396,6 +399,26 @@ def test_an_edited_copy_of_a_config_keeps_its_edits_and_gets_the_rest_of_the_rec
 
     write(copy, [Path(copy).read_text().replace("total_steps = 40_960", "total_steps = 32")])
     assert (planned(copy)[0].train.total_steps, planned(copy, data="log.csv")[0].train.total_steps) == (64, 32)
+
+
+@pytest.mark.parametrize(
+    ("kind", "agent"), [*product(["copy", "short file"], ["two_stage", "dqn"]), ("inherits nothing", "two_stage")]
+)
+def test_a_key_that_the_user_has_set_under_own_data_too_gets_that_value_on_own_data(kind, agent):
+    short_file = {"problem": "budget", "agent": "two_stage", "inherit": kind != "inherits nothing"}
+    tables = dict(read_config("budget/two_stage").tables) if kind == "copy" else short_file
+    tables["agent_params"] = tables.get("agent_params", {}) | {"gamma": 0.25}
+    tables["own_data"] = tables.get("own_data", {}) | {"agent_params": {"gamma": 0.5}}
+    file = write("mine.toml", [format_toml(tables)])
+    log = write_log()
+
+    def gamma(overrides, data=None):
+        config, _ = planned(file, {"agent": agent, **overrides}, data)
+        return config.agent_params.gamma
+
+    assert gamma({}) == 0.25
+    assert gamma({}, log) == 0.5
+    assert gamma({"agent_params.gamma": 0.75}, log) == 0.75
 
 
 @pytest.mark.parametrize(("problem", "name"), [("budget", "synthetic"), ("storage", "paging"), ("vm", "mixed")])

@@ -151,9 +151,10 @@ class ConfigLayers:
 
         layers = [self.recipe, self.file.entries, self.overrides.entries]
         if any("params.source" in layer for layer in layers):
-            entries = (as_entries(tables) | self.settings).items()
-            own_data = {key.removeprefix(OWN_DATA): value for key, value in entries if key.startswith(OWN_DATA)}
-            layers.insert(0, {key: value for key, value in own_data.items() if key.startswith("train_params.")})
+            # With `--input`, what the user has set under [own_data] takes precedence over the rest of the file.
+            users_entries = (as_entries(tables) if self.stands_alone else {}) | self.settings
+            layers.insert(2, _own_data(users_entries, "" if "input" in self.recipe else "train_params."))
+            layers.insert(0, _own_data(as_entries(tables), "train_params."))
 
         users_keys = self.users_keys
         for layer in layers:
@@ -164,6 +165,11 @@ class ConfigLayers:
             for dotted_key, value in layer.items():
                 apply_override(tables, dotted_key, to_plain(value))
         return tables
+
+
+def _own_data(entries: Mapping[str, Any], prefix: str) -> dict[str, Any]:
+    """Return the entries of [own_data] whose keys in that table start with a prefix."""
+    return {key.removeprefix(OWN_DATA): value for key, value in entries.items() if key.startswith(OWN_DATA + prefix)}
 
 
 def _are_known(problem: str, agent: str) -> bool:
@@ -226,10 +232,7 @@ def _edits_of_copy(copy: ConfigTables) -> dict[str, Any]:
         raise ConfigError(copy.source, COPY_OF, name, expected)
 
     entries, original = as_entries(copy.tables), as_entries(read_config(name).tables)
-    edited_keys = {key for key, value in entries.items() if key not in original or original[key] != value}
-
-    # An entry that the user has edited under [own_data] too gets that value in fine-tuning.
-    edited_keys -= {INHERIT, *(key.removeprefix(OWN_DATA) for key in edited_keys if key.startswith(OWN_DATA))}
+    edited_keys = {key for key, value in entries.items() if key not in original or original[key] != value} - {INHERIT}
 
     # The file shows these beside an edited parameter, so they must stay in force.
     edited_keys |= {f"train_{key}" for key in edited_keys if key.startswith("params.")}
