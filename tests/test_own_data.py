@@ -421,6 +421,24 @@ def test_a_key_that_the_user_has_set_under_own_data_too_gets_that_value_on_own_d
     assert gamma({"agent_params.gamma": 0.75}, log) == 0.75
 
 
+@pytest.mark.parametrize("key", ["params.source", "train_params.source"])
+def test_a_source_under_own_data_is_refused_since_it_would_undo_the_split(key):
+    log = write_log()
+
+    with pytest.raises(allocenv.UserError, match="set no source beside it"):
+        planned("budget", {f"own_data.{key}": log}, log)
+
+
+def test_another_optimiser_under_own_data_does_not_inherit_the_configs_learning_rate():
+    log = write_log()
+
+    config, _ = planned("budget", {"own_data.agent_params.optimizer": "adam"}, log)
+    expected, _ = planned("budget", {"agent_params.optimizer": "adam"}, log)
+
+    assert config.agent_params == expected.agent_params
+    assert config.train == expected.train
+
+
 @pytest.mark.parametrize(("problem", "name"), [("budget", "synthetic"), ("storage", "paging"), ("vm", "mixed")])
 def test_a_folder_replaces_a_built_in_source_only_if_the_user_names_it(problem, name):
     before = RunConfig.load(problem).make_problem().sample_instance(np.random.default_rng(0))

@@ -9,7 +9,7 @@ A file normally changes the built-in config of its problem and agent. Two kinds 
 """
 
 import os
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
@@ -129,14 +129,19 @@ class ConfigLayers:
         return {**self.file.entries, **self.overrides.entries}
 
     @property
-    def users_keys(self) -> Collection[str]:
-        """The dotted keys whose values the user has chosen."""
-        return {*self.settings, *(as_entries(self.base.tables) if self.stands_alone else ())}
+    def users_entries(self) -> dict[str, Any]:
+        """The values that the user has chosen, by dotted key."""
+        return (as_entries(self.base.tables) if self.stands_alone else {}) | self.settings
+
+    def for_own_data(self) -> "ConfigLayers":
+        """Return the layers for `--input`, in which the user's entries under [own_data] are settings of the file."""
+        entries = {**self.file.entries, **_own_data(self.users_entries)}
+        return replace(self, file=self.file._replace(entries=entries))
 
     def with_recipe(self, entries: Mapping[str, Any]) -> "ConfigLayers":
         """Return the layers with further entries in the recipe. Those that the user has set are left out."""
-        users_keys = self.users_keys
-        defaults = {key: value for key, value in entries.items() if key not in users_keys}
+        users_entries = self.users_entries
+        defaults = {key: value for key, value in entries.items() if key not in users_entries}
         return replace(self, recipe={**self.recipe, **defaults})
 
     def source_of(self, key: str) -> str:
@@ -151,23 +156,21 @@ class ConfigLayers:
 
         layers = [self.recipe, self.file.entries, self.overrides.entries]
         if any("params.source" in layer for layer in layers):
-            # With `--input`, what the user has set under [own_data] takes precedence over the rest of the file.
-            users_entries = (as_entries(tables) if self.stands_alone else {}) | self.settings
-            layers.insert(2, _own_data(users_entries, "" if "input" in self.recipe else "train_params."))
             layers.insert(0, _own_data(as_entries(tables), "train_params."))
+            layers.insert(-1, _own_data(self.users_entries, "train_params."))  # above the rest of the file
 
-        users_keys = self.users_keys
+        users_entries = self.users_entries
         for layer in layers:
             # A parameter holds in training too, unless the user, this layer or a later one gives it a value there.
             for name in list(get_table(tables, "train_params", self.base.source)):
-                if f"params.{name}" in layer and f"train_params.{name}" not in users_keys:
+                if f"params.{name}" in layer and f"train_params.{name}" not in users_entries:
                     del tables["train_params"][name]
             for dotted_key, value in layer.items():
                 apply_override(tables, dotted_key, to_plain(value))
         return tables
 
 
-def _own_data(entries: Mapping[str, Any], prefix: str) -> dict[str, Any]:
+def _own_data(entries: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:
     """Return the entries of [own_data] whose keys in that table start with a prefix."""
     return {key.removeprefix(OWN_DATA): value for key, value in entries.items() if key.startswith(OWN_DATA + prefix)}
 

@@ -42,7 +42,7 @@ def name_after_command(config: RunConfig, source: ConfigSource, layers: ConfigLa
         layers: the layers of that config.
         widen: the factor of `--widen`.
     """
-    if "name" in layers.users_keys:
+    if "name" in layers.users_entries:
         return config.name
 
     settings = _given_settings(config, source, layers) | ({WIDEN: widen} if widen > 1 else {})
