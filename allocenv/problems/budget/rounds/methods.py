@@ -19,7 +19,7 @@ from allocenv.problems.budget.solvers.knapsack_rl import knapsack_rl
 from allocenv.problems.budget.solvers.mopps import TUNED_MOPPS, Mopps
 from allocenv.problems.budget.solvers.retry import RetryRule
 from allocenv.problems.budget.solvers.selector import MakeSelector
-from allocenv.problems.budget.solvers.shuffling import ShuffledRows, batch_order
+from allocenv.problems.budget.solvers.shuffling import ShuffledRows
 
 MOPPS_CANDIDATES = 8  # for each group, as published
 ORACLE_GROUP = 3
@@ -32,14 +32,10 @@ class ShuffledGroups(PromptSampler):
         super().__init__(run)
         self._size = size
         self._loader = ShuffledRows(run.n_prompts, run.seed)
-        self._n_spent = 0
 
     def choose(self) -> LongArray:
-        rng = np.random.default_rng([self.run.seed, self._n_spent])
-        self._n_spent += self.run.n_rollouts
-
         prompts = self._loader.take(self.run.n_rollouts // self._size)
-        return _rollouts(self.run, batch_order(prompts, prompts, self.run.sources[prompts], rng), self._size)
+        return _rollouts(self.run, prompts, self._size)
 
 
 class DividedBatches(PromptSampler):

@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from allocenv.core import Array, LongArray
+from allocenv.core import LongArray
 
 
 class ShuffledRows:
@@ -27,25 +27,3 @@ class ShuffledRows:
 
     def _shuffle(self) -> LongArray:
         return np.random.default_rng([self.seed, self.epoch]).permutation(self.n_rows)
-
-
-def batch_order(rows: LongArray, questions: LongArray, sources: Array, rng: np.random.Generator) -> LongArray:
-    """Return the rows of a batch of equal groups in the order of their rollouts, given their questions and sources.
-
-    The order is random, except that repeated questions go last, and then half of each source's rows go first. It has
-    no effect on an update, but the stored runs of `benchmarks/smollm` repeat exactly only with this one.
-    """
-    order = np.argsort(-rng.random(len(rows)), kind="stable")
-    order = order[np.argsort(_n_earlier(questions[order]) > 0, kind="stable")]
-
-    half_of_source = np.bincount(sources)[sources[order]] // 2
-    order = order[np.argsort(_n_earlier(sources[order]) >= half_of_source, kind="stable")]
-    return rows[order]
-
-
-def _n_earlier(labels: Array) -> LongArray:
-    """Return how often each label has occurred before."""
-    order = np.argsort(labels, kind="stable")
-    counts = np.empty(len(labels), np.int64)
-    counts[order] = np.arange(len(labels)) - np.searchsorted(labels[order], labels[order])
-    return counts
