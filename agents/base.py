@@ -18,6 +18,8 @@ from allocenv.utils.processes.pool import Job, WorkerPool
 if TYPE_CHECKING:
     from stable_baselines3.common.logger import Logger  # imports torch
 
+EPISODES = "env"  # see `Trainable.state_dict`
+
 
 class Trainable(ABC):
     """An agent that learns to act on a problem. Its constructor builds the networks and the environments.
@@ -138,7 +140,8 @@ class Trainable(ABC):
     def state_dict(self) -> dict[str, Any]:
         """Return everything needed to resume training, except the global RNG state of Python, NumPy and torch.
 
-        The entry `weights` must be the result of `weights()`.
+        The entry `weights` must be the result of `weights()`. Running episodes belong in entries called `EPISODES`, at
+        any depth. Those are None on loading if the environment has changed, and the agent then plays new episodes.
         """
 
     @abstractmethod

@@ -37,7 +37,9 @@ def warn_of_seen_validation(config: RunConfig, data: RunData) -> None:
     else:
         instances = validation_problem.validation_instances(INSTANCES_PER_SET)
 
-    exposures = TrainingRecord(config.name, config, None, data).exposures(validation_problem, instances)
+    exposures = TrainingRecord(config.name, config, None, data, config.environment).exposures(
+        validation_problem, instances
+    )
     if n_shared := exposures.count(Exposure.TRAINED):
         warn_once(
             f"Warning: {n_shared} of the {len(instances)} validation instances overlap with the training data, so the "

@@ -5,19 +5,15 @@ from pathlib import Path
 from typing import Any
 
 from allocenv.agents.data.training_data import RunData
+from allocenv.agents.files import formats
 from allocenv.agents.files.runs import MANIFEST_FILE
-from allocenv.utils.errors import UserError
-from allocenv.utils.files.checksums import read_verified
 from allocenv.utils.validation import convert
 
 
 def recorded_data(folder: Path) -> RunData | None:
     """Return the roles and the history of a run's data; None if its manifest is missing or damaged."""
     file = folder / MANIFEST_FILE
-    try:
-        data = read_verified(file).get("data")
-    except UserError:
-        return None
+    data = formats.MANIFEST.read_if_intact(file).get("data")
     return None if data is None else convert(data, RunData, str(file), "data")
 
 

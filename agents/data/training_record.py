@@ -30,12 +30,16 @@ class TrainingRecord:
         config: the training configuration.
         card: the model card of a pretrained agent; None for a user's own.
         data: the roles and the history of its data.
+        environment: the id on which it was trained; empty for a user's own problem.
+        version: the version of allocenv that has trained it; None if that is this one, or is not known.
     """
 
     name: str
     config: RunConfig
     card: ModelCard | None
     data: RunData
+    environment: str
+    version: str | None = None
 
     @property
     def problem_class(self) -> type[Problem]:

@@ -20,6 +20,7 @@ from safetensors import SafetensorError
 from safetensors.numpy import load, save
 from torch import Tensor
 
+from allocenv.agents.files import formats
 from allocenv.agents.files.serialization import decode, encode
 from allocenv.core import Array, Sizes
 from allocenv.utils.errors import InputError
@@ -29,7 +30,6 @@ from allocenv.utils.files.ownership import own_entries, remove_if_empty, set_asi
 from allocenv.utils.hashing import checksum
 from allocenv.utils.validation import convert
 
-FORMAT_VERSION = 3
 STATE_FILE = "state.json"
 ARRAYS_FILE = "arrays.safetensors"
 RESUME_FILE = "resume.safetensors.zst"
@@ -54,6 +54,7 @@ class CheckpointHeader(NamedTuple):
     step: int
     best: bool = False  # no earlier evaluation of the run was better
     prefer_last: bool = False  # the best evaluation so far is not clearly better than the latest
+    environment: str | None = None  # the id on which this step was trained; see `recorded_id`
 
 
 @dataclass(frozen=True)
@@ -77,6 +78,7 @@ class _Contents:
     tree: dict[str, Any]  # the result of `encode`
     resume: str | None = None  # the checksum of resume.safetensors.zst; None if there are no such arrays
     prefer_last: bool = False
+    environment: str | None = None
 
 
 def write_checkpoint(folder: Path, header: CheckpointHeader, state: Mapping[str, Any]) -> None:
@@ -134,7 +136,7 @@ def _write_files(folder: Path, header: CheckpointHeader, tree: dict[str, Any], a
         "resume": checksum(folder / RESUME_FILE) if other_arrays else None,
         "tree": tree,
     }
-    document = {"format": FORMAT_VERSION, "sum": checksum(json.dumps(contents)), "state": contents}
+    document = {**formats.CHECKPOINT.marker, "sum": checksum(json.dumps(contents)), "state": contents}
     append(folder / STATE_FILE, json.dumps(document, indent=1))
 
 
@@ -148,6 +150,7 @@ def read_header(folder: Path) -> CheckpointHeader:
         step=contents.step,
         best=contents.best,
         prefer_last=contents.prefer_last,
+        environment=contents.environment,
     )
 
 
@@ -186,8 +189,13 @@ def _read_arrays(file: Path, expected_checksum: str) -> dict[str, Array]:
     return arrays
 
 
-def validate_header(folder: Path, header: CheckpointHeader, expected: CheckpointHeader) -> None:
-    """Raise CheckpointError if the checkpoint in the folder belongs to another problem, agent or size."""
+def validate_header(
+    folder: Path, header: CheckpointHeader, expected: CheckpointHeader, version: str | None = None
+) -> None:
+    """Raise CheckpointError if the checkpoint in the folder belongs to another problem, agent or size.
+
+    `version` is that of allocenv which has written it, unless it is this one.
+    """
     source = str(folder / STATE_FILE)
 
     if header.problem != expected.problem:
@@ -197,10 +205,12 @@ def validate_header(folder: Path, header: CheckpointHeader, expected: Checkpoint
 
     for name, size, expected_size in zip(Sizes._fields, header.sizes, expected.sizes, strict=True):
         if size != expected_size:
-            raise CheckpointError(source, f"sizes.{name}", size, str(expected_size))
+            raise CheckpointError(source, f"sizes.{name}", size, f"{expected_size}{version_advice(version)}")
 
 
-def validate_shapes(folder: Path, weights: Mapping[str, Tensor], expected: Mapping[str, Tensor]) -> None:
+def validate_shapes(
+    folder: Path, weights: Mapping[str, Tensor], expected: Mapping[str, Tensor], version: str | None = None
+) -> None:
     """Raise CheckpointError if the weights of the checkpoint in the folder have other names or shapes than expected."""
     shapes = {name: tuple(tensor.shape) for name, tensor in weights.items()}
     expected_shapes = {name: tuple(tensor.shape) for name, tensor in expected.items()}
@@ -209,7 +219,16 @@ def validate_shapes(folder: Path, weights: Mapping[str, Tensor], expected: Mappi
         shape = shapes.get(name)
         expected_shape = expected_shapes.get(name)
         if shape != expected_shape:
-            raise CheckpointError(str(folder), f"shape of weight {name}", shape, str(expected_shape))
+            raise CheckpointError(
+                str(folder), f"shape of weight {name}", shape, f"{expected_shape}{version_advice(version)}"
+            )
+
+
+def version_advice(version: str | None) -> str:
+    """Return the end of an error about an agent that no longer fits, if another version of allocenv has stored it."""
+    if version is None:
+        return ""
+    return f". allocenv {version} stored it in a form that cannot be converted. Use that version, or train again"
 
 
 class LoadedCheckpoint(NamedTuple):
@@ -285,7 +304,10 @@ class Checkpoints:
 
         Raises:
             CheckpointError: there are checkpoints, but all are damaged.
+            NewerFormatError: a later version has written one of them.
         """
+        self.validate_formats()
+
         errors: list[CheckpointError] = []
         for checkpoint in self.newest_first():
             try:
@@ -296,6 +318,12 @@ class Checkpoints:
         if errors:
             raise errors[0]
         return LoadedCheckpoint(folder=None, state=None, skipped=[])
+
+    def validate_formats(self) -> None:
+        """Raise NewerFormatError if a later version has written any checkpoint, which `save` would then delete."""
+        for checkpoint in self.newest_first():
+            with suppress(CheckpointError):
+                read_header(checkpoint)
 
     def newest_first(self) -> list[Path]:
         """Return the folders of all checkpoints, including damaged ones."""
@@ -350,15 +378,15 @@ def _read_contents(file: Path) -> _Contents:
     """Read a `state.json`, and check its format, its checksum and its fields."""
     source = str(file)
     document = _read_json_object(file)
-    if document.get("format") != FORMAT_VERSION:
-        raise CheckpointError(source, "format", document.get("format"), str(FORMAT_VERSION))
+    formats.CHECKPOINT.number_of(document, source, CheckpointError)
 
     envelope = convert(document, _Envelope, source, error_class=CheckpointError)
     actual_checksum = checksum(json.dumps(envelope.state))
     if actual_checksum != envelope.sum:
         raise CheckpointError(source, "checksum", actual_checksum, f"{envelope.sum}: the file is damaged")
 
-    contents = convert(envelope.state, _Contents, source, prefix="state", error_class=CheckpointError)
+    state = formats.CHECKPOINT.upgraded(document, source, CheckpointError)["state"]
+    contents = convert(state, _Contents, source, prefix="state", error_class=CheckpointError)
     if set(contents.sizes) != set(Sizes._fields):
         raise CheckpointError(source, "state.sizes", sorted(contents.sizes), f"the entries {', '.join(Sizes._fields)}")
     return contents

@@ -38,7 +38,7 @@ class CheckpointInfo:
     last_step: int  # how far the run has come
     total_steps: int  # the steps that the run is meant to take
     place: str = ""  # the `place_of` its run
-    training: str = ""  # a hash of the recipe and of the code that have trained it
+    code: Mapping[str, str] = field(default_factory=dict)  # the fingerprint of the code that has trained it
     edited_code: tuple[str, ...] = ()  # the names of the parts of that code that have changed since
     has_init: bool = False  # whether the weights of step 0 had been trained before
     start_row: str = ""  # in an evaluation, the row that plays those weights, if there is one
@@ -47,9 +47,9 @@ class CheckpointInfo:
     settings: Mapping[str, str] = field(default_factory=dict)  # see `RunConfig.shown_settings`
 
     @property
-    def identity(self) -> tuple[str, str, str, int]:
+    def identity(self) -> Hashable:
         """A value that is equal for a checkpoint and its copies, wherever their runs lie."""
-        return self.run, self.training, self.last_weights or self.place, self.step
+        return self.run, self.settings.get("problem"), self.last_weights or self.place, self.step
 
 
 def is_run(folder: Path) -> bool:

@@ -28,6 +28,7 @@ class ValidationHistory:
 
     Args:
         evaluations: the `step`, the `decisions` and the metrics of each validation.
+        n_outdated: how many of them an earlier version of the environment has played. None of those can be the best.
         best_objectives: the objective of the best validation on each instance.
         prefer_last: whether there is a validation, and the run stands for the last one.
         baselines: the results of other methods. They may arrive after the first validations.
@@ -36,6 +37,7 @@ class ValidationHistory:
     """
 
     evaluations: list[dict[str, float]] = field(default_factory=list)
+    n_outdated: int = 0
     best_objectives: list[float] = field(default_factory=list)
     prefer_last: bool = False
     baselines: BaselineResults = field(default_factory=BaselineResults)
@@ -88,7 +90,7 @@ class ValidationHistory:
     @property
     def best_rank(self) -> ValidationRank | None:
         """The rank of the best validation; None before the first."""
-        return min(map(ValidationRank.of, self.evaluations), default=None)
+        return min(map(ValidationRank.of, self._comparable), default=None)
 
     @property
     def chosen_rank(self) -> ValidationRank | None:
@@ -98,7 +100,7 @@ class ValidationHistory:
     @property
     def best_step(self) -> int:
         """The step of the best validation. There must be one."""
-        return int(min(self.evaluations, key=ValidationRank.of)["step"])
+        return int(min(self._comparable, key=ValidationRank.of)["step"])
 
     @property
     def last_step(self) -> int:
@@ -112,6 +114,10 @@ class ValidationHistory:
             return {}
         return {name: value for name, value in self.evaluations[-1].items() if name not in ("step", "decisions")}
 
+    @property
+    def _comparable(self) -> list[dict[str, float]]:
+        return self.evaluations[self.n_outdated :]
+
     def _may_be_unlucky(self, metrics: MeanMetrics) -> bool:
         """Return whether a new validation is only a little behind the best one, and the instances can explain that.
 
@@ -121,10 +127,10 @@ class ValidationHistory:
         is_paired = len(metrics.objectives) == len(self.best_objectives) > 0
         if not (is_paired and ValidationRank.of(metrics).is_valid):
             return False
-        if self.is_fine_tuning and ValidationRank.of(self.evaluations[0]) < ValidationRank.of(metrics):
+        if self.is_fine_tuning and ValidationRank.of(self._comparable[0]) < ValidationRank.of(metrics):
             return False
 
         differences = np.subtract(metrics.objectives, self.best_objectives)
         if differences.mean() > MAX_LOSS * abs(np.mean(self.best_objectives)):
             return False
-        return difference_interval(differences, tail=SIGNIFICANCE / len(self.evaluations)).low <= 0
+        return difference_interval(differences, tail=SIGNIFICANCE / len(self._comparable)).low <= 0

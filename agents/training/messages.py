@@ -4,10 +4,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from allocenv.agents.base import Trainable
-from allocenv.agents.files.checkpoint import LoadedCheckpoint, read_header
+from allocenv.agents.files.checkpoint import read_header
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.history import ValidationHistory
 from allocenv.agents.training.progress import TrainingProgress
+from allocenv.agents.training.saver import Saver
+from allocenv.utils.code.provenance import library_version
 
 
 @dataclass(frozen=True)
@@ -24,17 +26,22 @@ class TrainingMessages:
     is_alone: bool
     computes_baselines: bool
 
-    def print_start(self, agent: Trainable, checkpoint: LoadedCheckpoint) -> None:
-        """Say what is left to train from this checkpoint."""
-        for error in checkpoint.skipped:
+    def print_start(self, agent: Trainable, saver: Saver) -> None:
+        """Say what is left to train from the saver's checkpoint."""
+        for error in saver.resumed.skipped:
             self.progress.print(f"Skipped a damaged checkpoint: {error}")
 
         if agent.is_finished:
             self.progress.print(f"Nothing to train: {self.folder} has already reached step {agent.steps_done:,}.")
             return
 
-        if checkpoint.folder is not None:
+        if saver.resumed.folder is not None:
             self.progress.print(f"{self.folder} is resumed at step {agent.steps_done:,}.")
+        if saver.earlier_version:
+            self.progress.print(f"It was trained by allocenv {saver.earlier_version}, and this is {library_version()}.")
+        if saver.earlier_environment:
+            environments = f"{saver.earlier_environment}, and goes on with new episodes of {agent.config.environment}"
+            self.progress.print(f"It was trained on {environments}.")
         if self.is_alone and (outline := agent.outline()):
             self.progress.print(outline)
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from allocenv.agents.base import Trainable
+from allocenv.agents.base import EPISODES, Trainable
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.code import code_of
 from allocenv.agents.data.training_data import RunData
@@ -22,6 +22,7 @@ from allocenv.agents.nn.random_state import get_rng_state, set_rng_state
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.history import ValidationHistory
 from allocenv.core import Problem
+from allocenv.problems.environment_ids import recorded_id
 
 _log = logging.getLogger(__name__)
 
@@ -45,6 +46,10 @@ class Saver:
         folder: the run folder.
         weights_only: whether checkpoints leave out all but the weights.
 
+    Attributes:
+        earlier_version: the version of allocenv that has written the checkpoint, unless it is this one.
+        earlier_environment: the id that the environment had then, unless it still has it.
+
     Raises:
         CheckpointError: all checkpoints are damaged, or they belong to another run.
     """
@@ -61,11 +66,17 @@ class Saver:
         self.saved_step: int | None = None  # the step of the last checkpoint
         self.code = code_of(config)  # now, since the files may be edited before the session is recorded
         self._is_recorded = False  # whether the config and the manifest describe this session
+        self.earlier_version: str | None = None
+        self.earlier_environment: str | None = None
 
         if self.resumed.folder is not None:
             header = read_header(self.resumed.folder)
-            validate_header(self.resumed.folder, header, self._header(header.step))
+            self.earlier_version = run_dir.other_version(run_dir.session_of(folder, header.step))
+            validate_header(self.resumed.folder, header, self._header(header.step), self.earlier_version)
             self.saved_step = header.step
+
+            if (trained_on := recorded_id(header.environment, config.environment)) != config.environment:
+                self.earlier_environment = trained_on
 
             if not run_dir.recorded_code(folder):
                 _log.warning("Warning: %s has no record of its code, so an edit cannot be noticed.", folder)
@@ -79,14 +90,21 @@ class Saver:
         if checkpoint is None or state is None:
             return history
 
-        validate_shapes(checkpoint, state["weights"], agent.weights())
-        agent.load_state_dict({"weights": state["weights"], **state["agent"]})
+        validate_shapes(checkpoint, state["weights"], agent.weights(), self.earlier_version)
+        agent_state = _without_episodes(state["agent"]) if self.earlier_environment else state["agent"]
+        agent.load_state_dict({"weights": state["weights"], **agent_state})
         set_rng_state(state["random"])
 
         self.resumed = self.resumed._replace(state=None)  # the state can be as large as a replay buffer
-        prefer_last = read_header(checkpoint).prefer_last
+        if self.earlier_environment:
+            return replace(history, evaluations=state["history"], n_outdated=len(state["history"]), prefer_last=True)
+
         return replace(
-            history, evaluations=state["history"], best_objectives=state["best_objectives"], prefer_last=prefer_last
+            history,
+            evaluations=state["history"],
+            n_outdated=state.get("n_outdated", 0),
+            best_objectives=state["best_objectives"],
+            prefer_last=read_header(checkpoint).prefer_last,
         )
 
     def begin_session(self) -> None:
@@ -109,7 +127,11 @@ class Saver:
     def save(self, step: int, state: dict[str, Any], history: ValidationHistory, is_best: bool) -> None:
         """Write the checkpoint of a step."""
         header = self._header(step)._replace(prefer_last=history.prefer_last)
-        results = {"history": history.evaluations, "best_objectives": history.best_objectives}
+        results = {
+            "history": history.evaluations,
+            "n_outdated": history.n_outdated,
+            "best_objectives": history.best_objectives,
+        }
 
         self._record_session()
         self.checkpoints.save(header, state if self.weights_only else state | results, is_best)
@@ -121,6 +143,14 @@ class Saver:
             self._is_recorded = True
 
     def _header(self, step: int) -> CheckpointHeader:
-        return CheckpointHeader(
-            problem=self.config.problem, agent=self.config.agent, sizes=self.problem.sizes, step=step
-        )
+        config = self.config
+        return CheckpointHeader(config.problem, config.agent, self.problem.sizes, step, environment=config.environment)
+
+
+def _without_episodes(state: Any) -> Any:
+    """Return an agent's state with None for the running episodes, those of its shards and variants included."""
+    if isinstance(state, list):
+        return [_without_episodes(element) for element in state]
+    if type(state) is dict:
+        return {key: None if key == EPISODES else _without_episodes(value) for key, value in state.items()}
+    return state

@@ -20,7 +20,7 @@ from allocenv.evaluation.suite.files import LEADERBOARD_ARRAYS, LEADERBOARD_FILE
 from allocenv.evaluation.suite.records import Record
 from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.tasks import TASKS, VERSION
-from allocenv.problems.registry import REGISTRY, make_problem
+from allocenv.problems.registry import make_problem
 from allocenv.utils.code.provenance import machine
 from allocenv.utils.code.source_files import file_fingerprint
 from allocenv.utils.files.io import read_json_object, write_together
@@ -141,12 +141,10 @@ def run_cell(algorithm: str, task: str, seeds: Sequence[int], **options: Any) ->
 
 def dependencies(algorithm: str, task: Task) -> dict[str, str]:
     """Return what a cell's objectives are meant to depend on."""
-    entry = REGISTRY[task.problem]
-    forms = [form.env_name for form in entry.forms.values() if form.params.items() <= task.params.items()]
     return {
         "task": replace(task, params={}, naive="", rule="").key,
         "training": str(dict(task.params)),  # apart from the task, since older runs still have scores on the same scale
-        "environment": forms[0] if forms else entry.env_name,
+        "environment": task.environment,
         **_settings(algorithm, task),
     }
 

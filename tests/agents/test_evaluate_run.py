@@ -66,7 +66,7 @@ def test_an_unfinished_run_gets_a_warning_but_is_ranked(train_run):
 
     origin = {
         "place": place_of(run),
-        "training": allocenv.load(run).checkpoint.training,
+        "code": allocenv.load(run).checkpoint.code,
         "last_weights": last_weights(run),
         "run": "mine",
         "settings": allocenv.load(run).config.shown_settings,

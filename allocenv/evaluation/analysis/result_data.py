@@ -54,6 +54,7 @@ class ResultData:
     has_more: bool = False  # whether a higher limit would give more instances
     problem_description: str = ""  # the decision, in one sentence
     descriptions: Mapping[str, str] = field(default_factory=dict)  # baseline -> what it does
+    environment: str = ""  # the id that the methods have played; empty if there is none, or it is not known
 
     @property
     def name(self) -> str:

@@ -20,13 +20,15 @@ from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.analysis.summary import row_gaps
 from allocenv.evaluation.results import Results
+from allocenv.problems.environment_ids import environment_id, recorded_id
+from allocenv.problems.registry import PROBLEMS, built_in_names, split_form
 from allocenv.utils.display.escaping import spreadsheet_csv
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.checksums import CHECKSUM, verify_checksum, with_checksum
 from allocenv.utils.files.io import read_json_object, write_atomically, write_together
+from allocenv.utils.migrations import Format
 from allocenv.utils.validation import convert
 
-FORMAT = "allocenv-results-6"
 FILE = "results.json"
 PLANS = "plans.npz"
 PICTURE = "picture.png"  # an agent in mid-episode, beside a chart that compares it with the baselines
@@ -40,6 +42,19 @@ _NULL_VALUES = {
     "bound": -math.inf,
     "limit": math.inf,
 }
+
+
+def _add_environment(entries: dict[str, Any]) -> dict[str, Any]:
+    """Format 7 has the environment's id. That of a variant stays unknown, since only the user's code could tell."""
+    name = str(entries.get("problem"))
+    if name not in built_in_names():
+        return entries
+
+    problem, params = split_form(name)
+    return entries | {"environment": recorded_id(None, environment_id(PROBLEMS[problem], params))}
+
+
+FORMAT = Format(oldest=6, migrations=[_add_environment], prefix="allocenv-results-")
 
 
 def write_results(results: Results, folder: Path) -> list[Path]:
@@ -69,16 +84,14 @@ def read_results(path: Path) -> Results:
 
     Raises:
         InputError: the file is missing, corrupt or in an unknown format.
+        NewerFormatError: a later version has written it.
     """
     file = path / FILE if path.is_dir() else path
     source = str(file)
     document = read_json_object(file)
 
-    file_format = document.get("format")
-    if file_format != FORMAT:
-        raise InputError(source, "format", file_format, f"{FORMAT!r}, as `allocenv evaluate --out` writes it")
-
-    values = {key: value for key, value in document.items() if key not in ("format", CHECKSUM)}
+    values = FORMAT.upgraded(document, source)
+    values.pop(CHECKSUM, None)
     known_keys = [field.name for field in fields(Results) if field.compare]
     for key, value in values.items():
         if key not in known_keys:
@@ -111,7 +124,7 @@ def _converted(results: Results) -> Results:
 
 def _to_json(results: Results) -> str:
     """Return the document with one line per row, which keeps it small and its diffs readable."""
-    document = asdict(replace(results, rows=(), problem_by_method={}, instance_by_label={})) | {"format": FORMAT}
+    document = asdict(replace(results, rows=(), problem_by_method={}, instance_by_label={})) | FORMAT.marker
     del document["problem_by_method"], document["instance_by_label"], document["folder"]
 
     # A traceback names the files of this machine. `asdict` would take seconds to copy the rows.

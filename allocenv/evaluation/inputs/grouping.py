@@ -5,6 +5,7 @@ from collections.abc import Hashable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from allocenv.agents.acting.agent import Agent
+from allocenv.agents.config.code import experiment_keys
 from allocenv.agents.files.labels import group_names
 from allocenv.agents.files.runs import find_runs, group_seeds
 from allocenv.agents.loading.load import load
@@ -39,8 +40,9 @@ def group_agents(agents: Sequence[Agent], sources: Sequence[object]) -> dict[str
     paths = [Path(source) if isinstance(source, str | os.PathLike) else Path() for source in sources]
     settings = [agent.config.shown_settings if isinstance(agent, TrainedAgent) else {} for agent in agents]
     seeds = [agent.config.seed if isinstance(agent, TrainedAgent) else 0 for agent in agents]
+    codes = [agent.checkpoint.code if agent.checkpoint else {} for agent in agents]
 
-    groups = group_seeds([_experiment_key(agent) for agent in agents], seeds, paths)
+    groups = group_seeds(experiment_keys([_recipe_of(agent) for agent in agents], codes), seeds, paths)
     names = group_names(groups, [agent.name for agent in agents], paths, settings)
     return {name: [agents[index] for index in group] for name, group in zip(names, groups, strict=True)}
 
@@ -60,13 +62,13 @@ def _without_copies(agents: Sequence[Agent], sources: Sequence[object]) -> tuple
     return [agents[index] for index in kept], [sources[index] for index in kept]
 
 
-def _experiment_key(agent: Agent) -> Hashable:
-    """Return a value that is equal for agents that differ only in their training seed."""
+def _recipe_of(agent: Agent) -> Hashable:
+    """Return a value that is equal for agents that differ only in their training seed and their code."""
     if not isinstance(agent, TrainedAgent):
         return id(agent)
 
     _, _, checkpoint = agent.name.partition("@")  # empty for the best checkpoint
-    return agent.config.recipe, checkpoint, agent.checkpoint and agent.checkpoint.training
+    return agent.config.recipe, checkpoint, agent.training_record.environment
 
 
 def _load_named_group(name: str, sources: Sequence[object]) -> list[Agent]:

@@ -8,6 +8,8 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.agents.config import RunConfig
+from allocenv.agents.config.code import Code, experiment_keys
+from allocenv.agents.files import formats
 from allocenv.agents.files.labels import group_names
 from allocenv.agents.files.runs import RESULTS_FILE, group_seeds
 from allocenv.agents.training.run_dir import (
@@ -28,8 +30,6 @@ from allocenv.evaluation.report.charts import UNFINISHED, CurveGroup, LearningCu
 from allocenv.problems.registry import REGISTRY, usual_order
 from allocenv.utils.display.escaping import spreadsheet_csv
 from allocenv.utils.errors import InputError
-from allocenv.utils.files.checksums import read_verified
-from allocenv.utils.hashing import fingerprint
 
 CSV_HEADER = "setting,run,seeds,decisions,minutes,objective,objective_margin,score,score_margin"
 
@@ -47,7 +47,7 @@ class StoredRun(NamedTuple):
 
     config: RunConfig
     folder: Path
-    code: str  # a hash of the code that has trained it
+    code: Code  # the fingerprint of the code that has trained it
     last_weights: str  # a hash of its latest weights
     setting: str  # the name of its charts in TensorBoard
     evaluations: Sequence[CurvePoint]
@@ -56,11 +56,6 @@ class StoredRun(NamedTuple):
     baselines: Mapping[str, float]  # name -> cost on the validation instances
     summary: ValidationSummary
     scale: Scale | None
-
-    @property
-    def training(self) -> str:
-        """The hash by which an evaluation knows this training; see `CheckpointInfo.training`."""
-        return fingerprint((self.config.recipe, self.code))
 
     @property
     def validation_set(self) -> Hashable:
@@ -93,13 +88,13 @@ def read_training(folder: Path) -> StoredRun:
 
     # Training gives the baselines a score only if its instances separate the rule from the naive method.
     scale = None
-    if naive and rule and "score" in read_verified(folder / RESULTS_FILE)["baselines"][rule]:
+    if naive and rule and "score" in formats.RUN_RESULTS.read(folder / RESULTS_FILE)["baselines"][rule]:
         scale = Scale(baselines[naive], baselines[rule])
 
     return StoredRun(
         config=config,
         folder=folder,
-        code=fingerprint(recorded_code(folder)),
+        code=recorded_code(folder),
         last_weights=last_weights(folder),
         setting=setting,
         evaluations=_read_points(folder, setting),
@@ -118,7 +113,7 @@ def learning_curves(runs: Sequence[StoredRun]) -> list[CurveGroup]:
     """
     originals: dict[Hashable, StoredRun] = {}
     for run in runs:
-        originals.setdefault((run.config.name, run.training, run.last_weights or run.folder), run)
+        originals.setdefault((run.config.name, run.config.recipe, run.last_weights or run.folder), run)
 
     runs_by_set = defaultdict(list)
     controls_first = sorted(originals.values(), key=lambda run: run.config.problem not in REGISTRY)
@@ -166,8 +161,9 @@ def _curve_group(runs: Sequence[StoredRun]) -> CurveGroup:
     folders = [run.folder for run in runs]
 
     # An unfinished run stays apart, since it would cut the curve of the other seeds short.
-    recipes = [(run.config.recipe, run.code) if run.is_finished else run.folder for run in runs]
-    seed_groups = group_seeds(recipes, [run.config.seed for run in runs], folders)
+    recipes = [run.config.recipe if run.is_finished else run.folder for run in runs]
+    experiments = experiment_keys(recipes, [run.code for run in runs])
+    seed_groups = group_seeds(experiments, [run.config.seed for run in runs], folders)
     settings = [run.config.shown_settings for run in runs]
     names = group_names(seed_groups, [folder.resolve().name for folder in folders], folders, settings)
     curves = [_pool(name, [runs[i] for i in indices]) for name, indices in zip(names, seed_groups, strict=True)]

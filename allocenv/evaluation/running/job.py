@@ -18,6 +18,7 @@ from allocenv.evaluation.inputs.baselines import available_baselines, choose_bas
 from allocenv.evaluation.inputs.setting import Setting, problem_for
 from allocenv.evaluation.running.collecting import ShowProgress, no_progress
 from allocenv.evaluation.running.runner import Method, MethodRunner, WorkItem
+from allocenv.problems.environment_ids import environment_id_of, is_other_version, recorded_id
 from allocenv.problems.registry import registrations, reuse_key, scale_methods, spec_of
 from allocenv.problems.variants import control_of
 from allocenv.utils.errors import ArgumentError, one_line
@@ -137,6 +138,26 @@ class EvaluationJob:
         initial_rows = [row for row, method in self.methods.items() if method.kind == kinds.INITIAL]
         rows = pretrained_rows if init in model_cards() else initial_rows
         return next((row for row in rows if kinds.agent_of(row) == row), "")
+
+    def environment_notes(self) -> list[Note]:
+        """Return a note on the agents, pretrained or not, that trained on another version of their environment."""
+        cards = model_cards()
+
+        names_by_ids: dict[tuple[str, str], list[str]] = {}
+        for name, method in self.methods.items():
+            present = environment_id_of(method.problem or self.setting.problem)
+            ids = {agent.training_record.environment for agent in self.agents.get(name, ()) if agent.training_record}
+            if method.pretrained in cards:
+                ids.add(recorded_id(cards[method.pretrained].get("environment"), present))
+
+            for trained_on in sorted(ids):
+                if is_other_version(trained_on, present):
+                    names_by_ids.setdefault((trained_on, present), []).append(name)
+
+        return [
+            Note(f"{_were_trained(names)} on {trained_on}, and this is {present}.", Weight.SETTING)
+            for (trained_on, present), names in names_by_ids.items()
+        ]
 
     def objective_notes(self, method_names: Collection[str]) -> list[Note]:
         """Return a caution about any of these methods that were trained for another kind of objective."""

@@ -1,5 +1,7 @@
 """The entries of the benchmark that `allocenv.train` trains, each with a config for every task."""
 
+import json
+import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -9,7 +11,7 @@ from allocenv.agents.acting.agent import Agent
 from allocenv.agents.base import Trainable
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.catalog import find_config
-from allocenv.agents.config.code import code_of
+from allocenv.agents.config.code import Code, code_of
 from allocenv.agents.config.overrides import apply_override, as_entries, to_plain
 from allocenv.agents.config.resolving import is_agent, resolve_config
 from allocenv.agents.config.stored_code import read_config_file
@@ -23,7 +25,7 @@ from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.training_task import TrainingRun
 from allocenv.problems.registry import make_problem
 from allocenv.utils.errors import UserError
-from allocenv.utils.hashing import fingerprint
+from allocenv.utils.hashing import checksum
 
 #: This entry is `two_stage` without hidden layers, so the two differ only in their policies.
 LINEAR_POLICY = "linear_policy"
@@ -98,8 +100,15 @@ class ConfigAlgorithm(Algorithm):
         return agent if checkpoint is not None and checkpoint.step >= checkpoint.total_steps else None
 
     def key(self, task: Task) -> str | None:
+        source = self.source
+        if isinstance(source, str) and not is_agent(source) and os.path.isfile(source):
+            source = read_config_file(Path(source))
+        given = [type(self).__name__, to_plain(source), as_entries(self.overrides)]
+        return checksum(json.dumps(given, sort_keys=True, default=str))
+
+    def code(self, task: Task) -> Code:
         config = self.config(task, seed=0)
-        return fingerprint((config.recipe, code_of(config)))
+        return code_of(config) | {"defaults": checksum(config.recipe)}  # like our code, they count within a version
 
     @staticmethod
     def _own_config(task: Task, agent: str) -> tuple[dict[str, Any], str, str]:

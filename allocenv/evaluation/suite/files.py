@@ -10,6 +10,7 @@ from pathlib import Path
 
 import numpy as np
 
+from allocenv.agents.config.code import changed_parts
 from allocenv.core.instances.instance_sets import VALIDATION
 from allocenv.evaluation.suite.anchors import anchors_of, stored_anchors
 from allocenv.evaluation.suite.records import Record, read_record, record_files
@@ -17,6 +18,7 @@ from allocenv.evaluation.suite.scoring.results import BenchmarkResults
 from allocenv.evaluation.suite.scoring.tables import markdown_objectives, markdown_results
 from allocenv.evaluation.suite.task import REAL, Task
 from allocenv.evaluation.suite.tasks import VERSION
+from allocenv.problems.environment_ids import recorded_id
 from allocenv.utils.code.provenance import provenance
 from allocenv.utils.display.plotting import to_png
 from allocenv.utils.errors import ArgumentError, InputError
@@ -87,8 +89,10 @@ def collect_results(
 
 
 def folder_records(out: Path, tasks: Sequence[Task]) -> list[Record]:
-    """Return the folder's records of these tasks. Those that are damaged or of another version are left out, loudly."""
-    task_keys = {task.name: (task.key, task.code_key) for task in tasks}
+    """Return the folder's records of these tasks. Those of an earlier version of the environment are stale.
+
+    Records that are damaged, or that an edited task or clone has made, are left out with a warning.
+    """
     tasks_by_name = {task.name: task for task in tasks}
     task_anchors = cache(lambda name: anchors_of(tasks_by_name[name], out))
 
@@ -100,10 +104,15 @@ def folder_records(out: Path, tasks: Sequence[Task]) -> list[Record]:
             _log.warning("Warning: left out. %s", error)
             continue
 
-        is_current = task_keys.get(record.task) == (record.task_key, record.code_key)
+        task = tasks_by_name.get(record.task)
+        if task is None:
+            continue
+
+        is_current = record.task_key == task.key and not changed_parts(task.code, record.code)
         if is_current and all(map(record.has_result, record.objectives)):
+            record = replace(record, is_stale=recorded_id(record.environment, task.environment) != task.environment)
             records.append(record.scored(task_anchors(record.task)) if record.objectives else record)
-        elif record.task in task_keys:
+        else:
             _log.warning("Warning: left out %s, which is from another version of the benchmark or its code.", file)
     return records
 

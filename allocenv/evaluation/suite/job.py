@@ -23,6 +23,7 @@ from allocenv.evaluation.suite.meter import Meter, metering
 from allocenv.evaluation.suite.records import TRAINING, Record, read_record, record_file, run_folder
 from allocenv.evaluation.suite.task import SYNTHETIC, Task
 from allocenv.evaluation.suite.training_task import TrainingRun
+from allocenv.problems.environment_ids import recorded_id
 from allocenv.problems.registry import PROBLEMS
 from allocenv.utils.errors import UserError, WriteError, is_bug, one_line
 from allocenv.utils.files.paths import MissingData
@@ -61,7 +62,10 @@ class SuiteJob:
         # All keys are read now, as the code is, because its files may be edited in the hours that the runs take.
         for name, algorithm in self.algorithms.items():
             for task in self.tasks.values():
-                record = Record(name, task.name, 0, algorithm.key(task), task.key, code_key=task.code_key)
+                code = algorithm.code(task) | task.code
+                record = Record(
+                    name, task.name, 0, algorithm.key(task), task.key, code=code, environment=task.environment
+                )
                 self._blank_records[name, task.name] = record
 
     def prepare(self) -> "SuiteJob":
@@ -120,7 +124,10 @@ class SuiteJob:
         agent = self.algorithms[record.algorithm].stored_agent(folder)
         if agent is None:
             return None
-        return replace(record, decisions=earlier.decisions, cpu_seconds=earlier.cpu_seconds, curve=earlier.curve), agent
+
+        environment = recorded_id(earlier.environment, self.tasks[record.task].environment)
+        record = replace(record, decisions=earlier.decisions, cpu_seconds=earlier.cpu_seconds, curve=earlier.curve)
+        return replace(record, environment=environment), agent
 
     def _trained(self, record: Record, run: TrainingRun) -> tuple[Record, Agent]:
         """Train the algorithm. Return the record with the facts of the training, and the agent."""

@@ -14,12 +14,26 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.evaluation.kinds import RANDOM
 from allocenv.evaluation.suite.anchors import Anchors
-from allocenv.utils.files.checksums import read_verified, with_checksum
+from allocenv.utils.files.checksums import with_checksum
 from allocenv.utils.files.io import write_atomically
+from allocenv.utils.migrations import Format
 from allocenv.utils.validation import convert
 
 TRAINING = "training"  # in `Record.errors`, beside the tracks
+UNKNOWN_KEY = "unknown"  # an `algorithm_key` that every algorithm matches
+
+
+def _forget_mixed_keys(entries: dict[str, Any]) -> dict[str, Any]:
+    """In format 1, the algorithm's key also covered our code and defaults, and it cannot be taken apart."""
+    entries.pop("code_key", None)
+    if entries.get("algorithm_key") not in (None, RANDOM):
+        entries["algorithm_key"] = UNKNOWN_KEY
+    return entries
+
+
+FORMAT = Format(migrations=[_forget_mixed_keys])
 
 
 @dataclass(frozen=True)
@@ -30,7 +44,7 @@ class Record:
         algorithm: the algorithm's name.
         task: the task's name.
         seed: the training seed.
-        algorithm_key: the `Algorithm.key`, by which a change of code or settings is noticed.
+        algorithm_key: the `Algorithm.key`, by which a change of the user's code or settings is noticed.
         task_key: the `Task.key`.
         scores: the score on each track that could be tested; empty until it is `scored`.
         objectives: the mean objective behind each score, with its natural sign.
@@ -40,9 +54,10 @@ class Record:
         decisions: the decisions taken in training; None for an agent that came trained.
         cpu_seconds: the CPU time of the training; None for an agent that came trained.
         curve: the decisions and the validation score at each point of the learning curve.
-        code_key: the `Task.code_key`.
+        code: the `Task.code` and the `Algorithm.code`.
+        environment: the `Task.environment`; see `recorded_id`.
         higher_is_better: whether the objectives are gains.
-        is_stale: whether it is a published run whose environment or config has changed since.
+        is_stale: whether its environment has changed since or, if it is a published run, its config.
     """
 
     algorithm: str
@@ -58,7 +73,8 @@ class Record:
     decisions: int | None = None
     cpu_seconds: float | None = None
     curve: list[tuple[int, float]] = field(default_factory=list)
-    code_key: str = ""
+    code: dict[str, str] = field(default_factory=dict)
+    environment: str | None = None
     higher_is_better: bool = False
     is_stale: bool = False
 
@@ -106,7 +122,8 @@ def record_files(out: Path) -> list[Path]:
 
 def write_record(out: Path, record: Record) -> None:
     """Store a record, in place of any earlier one of the same run."""
-    write_atomically(record_file(out, record), json.dumps(with_checksum(record.stored_fields()), indent=1) + "\n")
+    document = with_checksum(FORMAT.marker | record.stored_fields())
+    write_atomically(record_file(out, record), json.dumps(document, indent=1) + "\n")
 
 
 def read_record(file: Path) -> Record:
@@ -114,6 +131,7 @@ def read_record(file: Path) -> Record:
 
     Raises:
         InputError: the file is damaged.
+        NewerFormatError: a later version has written it.
     """
-    fields = read_verified(file) | {"algorithm": file.parents[1].name}
+    fields = FORMAT.read(file) | {"algorithm": file.parents[1].name}
     return convert(fields, Record, str(file))

@@ -5,14 +5,16 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
+from allocenv.agents.config.code import changed_parts
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.evaluation.suite.algorithms import Algorithm, TrainedAgents
 from allocenv.evaluation.suite.entries import as_algorithm, default_name
 from allocenv.evaluation.suite.fair_configs import validate_configs
 from allocenv.evaluation.suite.job import RunName, SuiteJob
-from allocenv.evaluation.suite.records import Record, read_record, record_files, write_record
+from allocenv.evaluation.suite.records import UNKNOWN_KEY, Record, read_record, record_files, write_record
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC, Task
 from allocenv.utils.display.console import progress_bar, report_console
+from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import ArgumentError, InputError, UserError, one_line
 from allocenv.utils.files.ownership import set_aside
 from allocenv.utils.processes.pool import run_tasks
@@ -150,7 +152,8 @@ def _finished_runs(job: SuiteJob, all_tasks: Sequence[Task], resume: bool, log: 
             continue
 
         key = algorithm.key(task)
-        is_same = (record.algorithm_key, record.task_key, record.code_key) == (key, task.key, task.code_key)
+        is_edited = bool(changed_parts(record.code, algorithm.code(task) | task.code))
+        is_same = record.algorithm_key in (key, UNKNOWN_KEY) and record.task_key == task.key and not is_edited
         if is_same and task.name not in job.tasks:
             continue
 
@@ -163,6 +166,11 @@ def _finished_runs(job: SuiteJob, all_tasks: Sequence[Task], resume: bool, log: 
             )
         elif all(record.has_result(track) for track in job.tracks if track in task.test_sets):
             finished_runs.add(RunName(record.algorithm, record.task, record.seed))
+            if record.algorithm_key == UNKNOWN_KEY:
+                warn_once(
+                    f"Note: the runs in {job.out / record.algorithm} are older than version 0.17, and cannot show "
+                    "whether you have changed the algorithm. If you have, give it a new name, as in mine=ALGORITHM."
+                )
 
     for file in stale_files:
         file.unlink()

@@ -5,10 +5,11 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, NamedTuple
 
-from allocenv.agents.config.code import environment_code
+from allocenv.agents.config.code import Code, environment_code
 from allocenv.core import Instance, Problem
 from allocenv.core.instances.instance_sets import TEST_SEED, VALIDATION, sample_set
 from allocenv.evaluation.inputs.setting import choose_setting
+from allocenv.problems.environment_ids import environment_id
 from allocenv.problems.registry import PROBLEMS, make_problem, spec_of
 from allocenv.utils.hashing import fingerprint
 
@@ -126,6 +127,11 @@ class Task:
         return fingerprint(repr((self.problem, dict(self.params), self.decisions, self.naive, self.rule, test_sets)))
 
     @cached_property
-    def code_key(self) -> str:
-        """A hash of the environment's code, by which an edit to allocenv itself is noticed. It is read once."""
-        return fingerprint(environment_code(self.problem))
+    def code(self) -> Code:
+        """The fingerprint of the environment's code, by which an edit to a clone is noticed. It is read once."""
+        return environment_code(self.problem)
+
+    @property
+    def environment(self) -> str:
+        """The present id of its environment."""
+        return environment_id(PROBLEMS[self.problem], self.params)

@@ -215,7 +215,7 @@ def choose_tasks(
     except UserError as error:
         raise ArgumentError(str(error)) from None
 
-    # Copies, so that each benchmark reads their `code_key` anew.
+    # Copies, so that each benchmark reads their `code` anew.
     tasks = [
         replace(task, decisions=budget * task.decisions)
         for task in TASKS

@@ -25,7 +25,7 @@ from allocenv.utils.code.source_files import (
 from allocenv.utils.display.shell import command_line
 from allocenv.utils.hashing import checksum, fingerprint
 
-_REPORTED_PACKAGES = ("allocenv", "numpy", "numba", "gymnasium", "torch", "stable-baselines3", "sb3-contrib")
+_REPORTED_PACKAGES = ("numpy", "numba", "gymnasium", "torch", "stable-baselines3", "sb3-contrib")
 # The versions of these packages may change results.
 _NUMERICAL_PACKAGES = ("numpy", "numba", "scipy", "torch", "ortools")
 _IMPORT_TIME = time.time()
@@ -39,8 +39,17 @@ def provenance() -> dict[str, Any]:
         "commit": _commit(),
         "python": platform.python_version(),
         "machine": machine(),
-        "versions": {name: _version(name) for name in _REPORTED_PACKAGES},
+        "versions": {LIBRARY: library_version(), **{name: _version(name) for name in _REPORTED_PACKAGES}},
     }
+
+
+@cache
+def library_version() -> str:
+    """Return the version of allocenv. A clone has that of its files, since `git pull` does not update pip's record."""
+    project_file = Path(__file__).parents[3] / "pyproject.toml"
+    project = project_file.read_text(encoding="utf-8") if project_file.is_file() else ""
+    match = re.search(rf'^name = "{LIBRARY}"\nversion = "(.+)"', project, re.MULTILINE)
+    return match[1] if match else _version(LIBRARY) or "unknown"
 
 
 def machine() -> str:

@@ -10,6 +10,7 @@ import allocenv
 from allocenv.agents.config import RunConfig, parse_assignments
 from allocenv.agents.files.model_cards import model_cards, weights_file
 from allocenv.agents.files.weights import read_exported
+from allocenv.agents.loading.export import reference_objectives
 from allocenv.agents.solvers.pretrained import _solver_name, pretrained_solvers
 from allocenv.core.solving.replay import replay
 from allocenv.core.solving.solver import SolverOptions
@@ -19,6 +20,7 @@ from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.vm.observation import arrays as observation
 
 N_INSTANCES = 4
+TRAINED_ON_REAL_DATA = {"storage_migration"}
 
 
 def mean_objective(solver, problem, instances):
@@ -110,3 +112,22 @@ def test_a_subclass_of_a_problem_inherits_its_pretrained_agents():
 def test_every_pretrained_agent_fits_its_own_config(name):
     agent = allocenv.load(name)
     assert agent.build().weights().keys() >= agent.weights.keys()
+
+
+def assert_cards_hold(names):
+    found, expected = {}, {}
+    for name in names:
+        agent = allocenv.load(name)
+        found[name] = reference_objectives(agent.build(), agent.config.make_problem())
+        expected[name] = pytest.approx(model_cards()[name]["reproduce"], rel=1e-3)
+    assert found == expected
+
+
+@pytest.mark.slow
+def test_every_pretrained_agent_reaches_the_objectives_on_its_card():
+    assert_cards_hold(model_cards().keys() - TRAINED_ON_REAL_DATA)
+
+
+@pytest.mark.data
+def test_so_do_those_that_were_trained_on_real_data():
+    assert_cards_hold(TRAINED_ON_REAL_DATA)

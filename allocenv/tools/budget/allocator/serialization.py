@@ -1,5 +1,6 @@
 """The saved state of an allocator: named arrays and strings, in an NPZ file, without pickle."""
 
+import json
 import os
 import zipfile
 import zlib
@@ -13,6 +14,7 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.files.io import unreadable, write_atomically
+from allocenv.utils.migrations import Format
 
 SavedState: TypeAlias = dict[str, Array | str]
 
@@ -31,6 +33,22 @@ DECODING_ERRORS = (
     zipfile.BadZipFile,
     zlib.error,
 )
+
+
+def _without_beliefs(state: SavedState) -> SavedState:
+    """Format 8 keeps two of the beliefs about the prompts, without their batch axis, and has two metrics fewer."""
+    stats = json.loads(str(state["stats"]))
+    for name in ("tokens", "mixed_groups_if_shuffled"):
+        stats.pop(name, None)
+
+    return state | {
+        "is_tried": np.asarray(state["n_visits"])[0] > 0,
+        "recent_rewards": np.asarray(state["recent_rewards"])[0],
+        "stats": json.dumps(stats),
+    }
+
+
+FORMAT = Format(oldest=7, migrations=[_without_beliefs], prefix="")
 
 
 def write_state(path: str | os.PathLike[str], state: SavedState) -> None:

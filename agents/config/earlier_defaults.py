@@ -1,0 +1,47 @@
+"""Work that another version has begun keeps the defaults of that version, so the same command still continues it."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from allocenv.agents.config.overrides import apply_override, as_entries, is_overridden
+from allocenv.agents.config.run import RunConfig
+from allocenv.utils.display.log import warn_once
+from allocenv.utils.display.spelling import short_list
+
+#: These follow from the command and from the user's files, even where no setting names them.
+_NEVER_DEFAULTS = ("problem", "agent", "name", "seed", "input", "test_files")
+
+
+def with_stored_defaults(
+    config: RunConfig, stored: RunConfig, users_entries: Mapping[str, Any], folder: Path, version: str
+) -> RunConfig:
+    """Return the stored config with the user's present choices, which the caller then accepts or refuses.
+
+    Args:
+        config: the config that the user's command stands for today.
+        stored: the config that it stood for when the work began.
+        users_entries: what the user has set, by dotted key.
+        folder: where the work is stored.
+        version: the version of allocenv that has begun it.
+    """
+    chosen = dict.fromkeys([*_NEVER_DEFAULTS, *users_entries])
+    chosen |= {key.removeprefix("train_"): None for key in users_entries}  # see `with_params_that_fit`
+    if config.input is not None:
+        chosen |= dict.fromkeys(["params.source", "train_params.source"])
+
+    present, earlier = as_entries(config.to_dict()), as_entries(stored.to_dict())
+    changed_keys = [key for key in present | earlier if present.get(key) != earlier.get(key)]
+    kept_keys = [key for key in changed_keys if not is_overridden(key, chosen)]
+    if not kept_keys:
+        return config
+    warn_once(f"Note: {folder} began with allocenv {version}, and keeps its values of {short_list(kept_keys)}.")
+
+    entries = {key: value for key, value in present.items() if key not in kept_keys}
+    entries |= {key: earlier[key] for key in kept_keys if key in earlier}
+
+    tables: dict[str, Any] = {}
+    for key, value in entries.items():
+        apply_override(tables, key, value)
+    return replace(RunConfig.from_dict(tables, str(folder)), search=config.search, own_data=config.own_data)
