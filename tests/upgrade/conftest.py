@@ -1,0 +1,19 @@
+import shutil
+import sys
+
+import pytest
+
+from tests.upgrade.specimens import SPECIMENS
+
+
+@pytest.fixture
+def enter(tmp_path, monkeypatch):
+    """A function that makes a copy of a version's specimens the working folder."""
+
+    def enter(version):
+        monkeypatch.chdir(shutil.copytree(SPECIMENS / version, tmp_path / version))
+
+    monkeypatch.setattr(sys, "path", list(sys.path))  # loading a user's problem adds the working folder
+    monkeypatch.setattr("allocenv.utils.processes.workers.usable_cores", lambda: 1)
+    yield enter
+    sys.modules.pop("crates", None)
