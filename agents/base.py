@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.search import SearchRange
+from allocenv.agents.files.step_unit import DECISIONS, StepUnit
 from allocenv.agents.files.weights import Weights
 from allocenv.agents.registry import agent_class
 from allocenv.core import Problem
@@ -68,6 +69,16 @@ class Trainable(ABC):
     def decisions_per_step(cls, problem: Problem) -> float:
         """Return the most decisions, each a slot with its placement, that one of the agent's training steps takes."""
         return 1.0
+
+    @classmethod
+    def step_unit(cls, problem: Problem) -> StepUnit:
+        """Return the unit of `--steps` and of the progress."""
+        return StepUnit(DECISIONS, cls.decisions_per_step(problem))
+
+    @classmethod
+    def depends_on_length(cls, config: RunConfig) -> bool:
+        """Return whether `total_steps` may change what is learned before them, as a schedule does."""
+        return True
 
     @classmethod  # noqa: B027 (most agents suit every problem)
     def validate_problem(cls, config: RunConfig, problem: Problem) -> None:

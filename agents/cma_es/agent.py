@@ -299,7 +299,7 @@ class CmaEsAgent(Trainable):
 
         generation_steps = self._generation_steps
         warn_once(
-            f"Warning: a generation of cma_es takes about {generation_steps:,} steps. It needs about "
+            f"Warning: a generation of cma_es takes about {generation_steps:,} decisions. It needs about "
             f"{MIN_GENERATIONS} generations to learn, but this run has time for only {self._expected_generations}. "
             f"Train with --steps {MIN_GENERATIONS * generation_steps}, or on shorter episodes."
         )

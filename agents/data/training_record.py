@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -32,6 +33,7 @@ class TrainingRecord:
         data: the roles and the history of its data.
         environment: the id on which it was trained; empty for a user's own problem.
         version: the version of allocenv that has trained it; None if that is this one, or is not known.
+        origin: the run's folder, or the file of the exported weights.
     """
 
     name: str
@@ -40,6 +42,7 @@ class TrainingRecord:
     data: RunData
     environment: str
     version: str | None = None
+    origin: Path | None = None
 
     @property
     def problem_class(self) -> type[Problem]:

@@ -17,6 +17,7 @@ from collections.abc import Collection, Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from allocenv.agents.files.step_unit import StepUnit
 from allocenv.utils.hashing import checksum
 
 CONFIG_FILE = "config.toml"
@@ -45,6 +46,7 @@ class CheckpointInfo:
     last_weights: str = ""  # a hash of the run's latest weights
     run: str = ""  # the name in its config, which a copy of the run keeps
     settings: Mapping[str, str] = field(default_factory=dict)  # see `RunConfig.shown_settings`
+    unit: StepUnit = field(default_factory=StepUnit)  # converts the steps to decisions
 
     @property
     def identity(self) -> Hashable:

@@ -8,6 +8,7 @@ from stable_baselines3.common.utils import set_random_seed
 
 from allocenv.agents.base import Trainable
 from allocenv.agents.config import ConfigError, RunConfig
+from allocenv.agents.files.step_unit import EPISODES, StepUnit
 from allocenv.agents.preassign.actor import PreassignActor, PreassignNetwork
 from allocenv.agents.preassign.observation import N_EXTRA_COLUMNS
 from allocenv.core import Problem
@@ -47,6 +48,10 @@ class PreassignAgent(Trainable):
     @classmethod
     def decisions_per_step(cls, problem: Problem) -> float:
         return problem.max_steps
+
+    @classmethod
+    def step_unit(cls, problem: Problem) -> StepUnit:
+        return StepUnit(EPISODES)
 
     @property
     def steps_done(self) -> int:

@@ -5,6 +5,7 @@ from contextlib import contextmanager
 
 from stable_baselines3.common.on_policy_algorithm import OnPolicyAlgorithm
 
+from allocenv.agents.config import RunConfig
 from allocenv.agents.sb3.base import SB3Agent
 from allocenv.agents.sb3.first_update import compare_acting_and_learning
 
@@ -31,6 +32,10 @@ class OnPolicyAgent(SB3Agent[OnPolicyAlgorithm]):
             compare_acting_and_learning(self.model)
         with super().updating():
             yield
+
+    @classmethod
+    def depends_on_length(cls, config: RunConfig) -> bool:
+        return config.train.learning_rate_decay
 
     def set_progress(self, n_steps: int, total_steps: int) -> None:
         """Set everything that decays over the training, such as the learning rate, for the next update."""

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
+from allocenv.agents.files.step_unit import StepUnit
 from allocenv.agents.training.baselines import BaselineResults
 from allocenv.agents.training.summary import ValidationSummary
 from allocenv.agents.training.validation import OBJECTIVE, MeanMetrics, ValidationRank
@@ -85,6 +86,7 @@ class ValidationHistory:
             heuristic=baselines.rule,
             heuristic_objective=label.natural(baselines.metrics[baselines.rule][OBJECTIVE]) if baselines.rule else None,
             is_heuristic_nearly_optimal=baselines.is_rule_nearly_optimal,
+            unit=StepUnit.of_validations(self.evaluations),
         )
 
     @property

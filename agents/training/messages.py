@@ -32,11 +32,11 @@ class TrainingMessages:
             self.progress.print(f"Skipped a damaged checkpoint: {error}")
 
         if agent.is_finished:
-            self.progress.print(f"Nothing to train: {self.folder} has already reached step {agent.steps_done:,}.")
+            self.progress.print(f"Nothing to train: {self.folder} has already taken {self._length(agent.steps_done)}.")
             return
 
         if saver.resumed.folder is not None:
-            self.progress.print(f"{self.folder} is resumed at step {agent.steps_done:,}.")
+            self.progress.print(f"{self.folder} is resumed after {self._length(agent.steps_done)}.")
         if saver.earlier_version:
             self.progress.print(f"It was trained by allocenv {saver.earlier_version}, and this is {library_version()}.")
         if saver.earlier_environment:
@@ -52,8 +52,8 @@ class TrainingMessages:
     def print_stop(self, step: int) -> None:
         """Say where an interrupted training has stopped."""
         best_step = read_header(run_dir.find_checkpoint(self.folder, "best")).step
-        weights = f"the weights of step {best_step:,}" if best_step else "the initial weights"
-        self.progress.print(f"Stopped at step {step:,}. For now, the run's agent has {weights}.")
+        weights = f"the weights after {self._length(best_step)}" if best_step else "the initial weights"
+        self.progress.print(f"Stopped after {self._length(step)}. For now, the run's agent has {weights}.")
 
     def print_baselines(self) -> None:
         """Say if the baselines leave nothing to gain."""
@@ -82,5 +82,8 @@ class TrainingMessages:
             )
         elif not self.history.prefer_last:
             self.progress.print(
-                f"The run's agent is the checkpoint of step {best_step:,}, which is better than the last."
+                f"The run's agent is the checkpoint after {self._length(best_step)}, which is better than the last."
             )
+
+    def _length(self, steps: int) -> str:
+        return self.progress.unit.text(steps)

@@ -1,8 +1,9 @@
 """A run's result on its validation instances. The progress line, TensorBoard, `train` and `compare` all show it."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from allocenv.agents.files.step_unit import StepUnit
 from allocenv.core.reporting.differences import format_objective
 from allocenv.core.reporting.score import ObjectiveLabel
 
@@ -27,6 +28,7 @@ class ValidationSummary:
         heuristic: the name of the best heuristic.
         heuristic_objective: its mean objective.
         is_heuristic_nearly_optimal: whether it is proven to be within 1% of the optimum.
+        unit: converts the steps to decisions.
     """
 
     origin: str = ""
@@ -41,6 +43,7 @@ class ValidationSummary:
     heuristic: str | None = None
     heuristic_objective: float | None = None
     is_heuristic_nearly_optimal: bool = False
+    unit: StepUnit = field(default_factory=StepUnit)
 
     def __str__(self) -> str:
         """Return the change that the training has made, such as `score -0.60 → 1.06`."""
@@ -54,14 +57,14 @@ class ValidationSummary:
         return change if self.heuristic is None else f"{change} (heuristic: {objective_text(self.heuristic_objective)})"
 
 
-def describe_earlier_checkpoints(steps: Sequence[tuple[int, int]]) -> str:
-    """Return a remark such as `step 1,280 of 2,240`, given each seed's shown and last step; empty if all are last."""
+def describe_earlier_checkpoints(steps: Sequence[tuple[int, int]], unit: StepUnit) -> str:
+    """Return a remark such as `at 640 of 1,280 decisions`, given each seed's shown and last step; or else nothing."""
     earlier = [(step, last_step) for step, last_step in steps if step < last_step]
     if not earlier:
         return ""
     if len(steps) == 1:
-        return f"step {earlier[0][0]:,} of {earlier[0][1]:,}"
-    return f"{len(earlier)} at an earlier step"
+        return f"at {unit.share_text(*earlier[0])}"
+    return f"{len(earlier)} at an earlier checkpoint"
 
 
 def score_text(score: float | None) -> str:

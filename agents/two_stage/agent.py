@@ -305,6 +305,11 @@ class TwoStageAgent(OnPolicyAgent):
         buffer = {"rollout_buffer_class": buffer_class, "rollout_buffer_kwargs": buffer_kwargs}
         return super().algorithm_kwargs() | buffer
 
+    @classmethod
+    def depends_on_length(cls, config: RunConfig) -> bool:
+        params = config.agent_params
+        return super().depends_on_length(config) or params.ent_coef_decay or params.ppo_variants_start > 0
+
     def set_progress(self, n_steps: int, total_steps: int) -> None:
         super().set_progress(n_steps, total_steps)
 

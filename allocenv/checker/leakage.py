@@ -115,7 +115,7 @@ def describe_warning(name: str, warning: str) -> str:
     if warning == NOT_REPRODUCIBLE:
         return (
             f"{name} gives two plans for one instance and seed, so nothing can show that it does not read the future. "
-            "Let it keep nothing between episodes, and use no global random generator."
+            "Let it keep nothing between episodes, and use no global random generator. A PromptSampler has self.rng."
         )
     return (
         f"{name} reads the future: it decides otherwise when only hidden data has changed. Let it read only what the "

@@ -17,6 +17,14 @@ def compare_command(
         typer.Argument(help="Output folders of `allocenv evaluate`, `train` or `tune`, or their parents."),
     ],
     reference: Reference = None,
+    show: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="LABEL=NAME",
+            help="Show only these rows and curves, in this order. NAME is a row, or naive, heuristic or pretrained; "
+            "the label is optional. Repeatable.",
+        ),
+    ] = None,
     details: Details = False,
     html: Annotated[
         Path, typer.Option(help="HTML report. Learning curves are also written beside it, as PDF and CSV.")
@@ -37,4 +45,4 @@ def compare_command(
         if file is not None and file.suffix.lower() != suffix and file.is_file():
             raise UserError(f"{option}: this would replace {file}. Choose a name that ends in {suffix}.")
 
-    compare_folders(runs, reference, html, markdown, latex, details)
+    compare_folders(runs, reference, html, markdown, latex, details, show or ())

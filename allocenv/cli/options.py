@@ -94,16 +94,16 @@ BeamWidth = Annotated[int | None, typer.Option(min=1, help="As --beam, with this
 
 
 def parse_settings(
-    assignments: list[str] | None, columns: str | None = None, file_format: str | None = None, steps: int | None = None
+    assignments: list[str] | None, columns: str | None = None, file_format: str | None = None
 ) -> dict[str, Any]:
-    """Return the values of `--set` by key, with those for which `--columns`, `--format` and `--steps` stand.
+    """Return the values of `--set` by key, with those for which `--columns` and `--format` stand.
 
     Raises:
         UserError: a setting is given twice.
     """
     from allocenv.agents.config.overrides import distinct_settings, parse_assignments  # `--help` stays fast
 
-    short_forms = {"params.columns": columns, "params.format": file_format, "train.total_steps": steps}
+    short_forms = {"params.columns": columns, "params.format": file_format}
     given = {key: value for key, value in short_forms.items() if value}
     return distinct_settings([*parse_assignments(assignments or []).items(), *given.items()])
 

@@ -46,7 +46,8 @@ def train_command(
     steps: Annotated[
         int | None,
         typer.Option(
-            min=1, help="Number of training steps, rounded up to a whole update; short for --set train.total_steps=N."
+            min=1,
+            help="Train for this many decisions, rounded up to a whole update. The pre-assign agents count episodes.",
         ),
     ] = None,
     seed: Annotated[int | None, typer.Option(help="Override the config's seed; with --seeds, the first one.")] = None,
@@ -84,13 +85,14 @@ def train_command(
     Several runs, a PPO with --widen, and cma_es use the cores of this machine, or with `--engine ray` those of a
     cluster. The weights do not depend on where they run, and a run may resume elsewhere.
     """
-    settings = parse_settings(overrides, columns, file_format, steps)
+    settings = parse_settings(overrides, columns, file_format)
     validate_single_path("--input", input, configs)
 
     try:
         result = allocenv.train(
             configs,
             input=input,
+            steps=steps,
             seed=seed,
             seeds=seeds,
             init=init,
@@ -107,7 +109,7 @@ def train_command(
         typer.echo(str(interrupt))
         raise typer.Exit(EXIT_INTERRUPTED) from None
 
-    if input and not progress:  # the answer is no part of the progress
+    if not progress:  # the answer is no part of the progress
         result.print_verdicts(report_console())
     _print_next_step(result, out)
 

@@ -9,6 +9,7 @@ from typing_extensions import Self
 
 from allocenv.agents.data.exposure import Exposure
 from allocenv.agents.files.runs import CheckpointInfo
+from allocenv.agents.files.training_summary import TrainingSummary
 from allocenv.core.instances.instance_sets import GIVEN_SET, TEST
 from allocenv.core.instances.origin import GENERATED, SUPPLIED
 from allocenv.core.reporting.rows import Column, Row, methods_of
@@ -18,6 +19,7 @@ from allocenv.utils.notes import Note
 
 SHOWS_EXCESS = "shows_excess"  # the entry of `details` by which a user's `lower_bound` gets a column
 METRIC_LABELS = "metric_labels"  # in `details`: see `Report.metric_labels`
+SHOWN = "shown"  # in `details`: the rows that `compare --show` has picked, in its order
 
 
 @dataclass(frozen=True, repr=False)
@@ -55,6 +57,7 @@ class ResultData:
     problem_description: str = ""  # the decision, in one sentence
     descriptions: Mapping[str, str] = field(default_factory=dict)  # baseline -> what it does
     environment: str = ""  # the id that the methods have played; empty if there is none, or it is not known
+    trainings: Mapping[str, tuple[TrainingSummary, ...]] = field(default_factory=dict)  # method -> one for each run
 
     @property
     def name(self) -> str:

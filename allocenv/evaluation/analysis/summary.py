@@ -24,7 +24,7 @@ from allocenv.core.reporting.statistics import (
     win_rate,
 )
 from allocenv.evaluation import kinds
-from allocenv.evaluation.analysis.result_data import ResultData
+from allocenv.evaluation.analysis.result_data import SHOWN, ResultData
 from allocenv.utils.errors import ArgumentError
 
 REFERENCE_ROLES = (kinds.NAIVE, kinds.HEURISTIC, kinds.PRETRAINED)  # these words stand for a method, as in `against`
@@ -106,6 +106,12 @@ def summarize(results: ResultData, reference: str | None = None) -> list[MethodS
 
     summaries = [_summarize_method(results, method, reference, scale) for method in results.methods]
     return sorted(summaries, key=lambda summary: (not summary.valid, summary.objective.mean))
+
+
+def shown_summaries(results: ResultData, reference: str | None = None) -> list[MethodSummary]:
+    """Return the rows of a table: those that `compare --show` has picked, in its order, or else all of `summarize`."""
+    summaries = {summary.method: summary for summary in summarize(results, reference)}
+    return [summaries[method] for method in results.details.get(SHOWN, summaries)]
 
 
 def featured_methods(results: ResultData, reference: str | None = None) -> list[MethodSummary]:

@@ -200,7 +200,9 @@ def _pool(name: str, runs: Sequence[StoredRun]) -> LearningCurve:
         minutes=np.mean([np.interp(grid, decisions, minutes) for decisions, minutes, _ in series], axis=0),
         values=np.column_stack([np.interp(grid, decisions, costs) for decisions, _, costs in series]),
         chosen=shortest.objective.natural(np.array([run.summary.objective for run in runs], np.float64)),
-        checkpoint_remark=describe_earlier_checkpoints([(run.summary.step, run.summary.last_step) for run in runs]),
+        checkpoint_remark=describe_earlier_checkpoints(
+            [(run.summary.step, run.summary.last_step) for run in runs], shortest.summary.unit
+        ),
     )
 
 

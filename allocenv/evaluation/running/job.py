@@ -9,6 +9,7 @@ import numpy as np
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.files.runs import CheckpointInfo
+from allocenv.agents.files.training_summary import TrainingSummary
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.clock import counted
 from allocenv.core.solving.room import with_room_for
@@ -127,6 +128,17 @@ class EvaluationJob:
                 checkpoints[name] = infos
                 checkpoints |= {row: infos for row in self.search_rows(name) if row in method_names}
         return checkpoints
+
+    def trainings(self) -> dict[str, tuple[TrainingSummary, ...]]:
+        """Return the training of each run, for those of the user's agents that allocenv has trained."""
+        if not self.agents:
+            return {}
+
+        from allocenv.agents.loading.summarizing import summarize_training  # imports torch
+
+        own_agents = {name: runs for name, runs in self.agents.items() if not runs[0].is_initial}
+        summaries = {name: tuple(filter(None, map(summarize_training, runs))) for name, runs in own_agents.items()}
+        return {name: by_run for name, by_run in summaries.items() if by_run}
 
     def _start_row(self, agent: Agent) -> str:
         """Return the row that plays the weights from which an agent was fine-tuned; empty if there is none."""

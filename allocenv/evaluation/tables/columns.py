@@ -7,12 +7,14 @@ import math
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from allocenv.agents.files.step_unit import DECISIONS
 from allocenv.agents.training.summary import describe_earlier_checkpoints
 from allocenv.core.reporting.decimals import decimals_for, format_margin, format_number
 from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.score import score_decimals
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, mean_gap, row_gaps, values_by_instance
+from allocenv.evaluation.tables.trainings import decisions_of
 
 NO_VALUE = "–"
 TIME = "time (s)"
@@ -43,7 +45,7 @@ def name_cell(summary: MethodSummary, results: ResultData, warning: str | None, 
     if n_untrained := sum(checkpoint.step == 0 and not checkpoint.has_init for checkpoint in checkpoints):
         remarks.append("UNTRAINED" if n_untrained == len(checkpoints) else f"{n_untrained} UNTRAINED")
     steps = [(checkpoint.step, checkpoint.last_step) for checkpoint in checkpoints]
-    if n_untrained < len(checkpoints) and (earlier := describe_earlier_checkpoints(steps)):
+    if n_untrained < len(checkpoints) and (earlier := describe_earlier_checkpoints(steps, checkpoints[0].unit)):
         remarks.append(earlier)
     if any(checkpoint.edited_code for checkpoint in checkpoints):
         remarks.append("file changed")
@@ -71,13 +73,21 @@ def score_cell(summary: MethodSummary, results: ResultData) -> Cell:
 
 
 def objective_cell(summary: MethodSummary, results: ResultData) -> Cell:
-    """Return the mean objective, with its margin of error over the instances or, if it has several, training runs."""
+    """Return the mean objective. Its margin is over the instances or, if any method has several, the training runs."""
     if not summary.legal:  # an unfinished plan can cost less than any finished one
         return Cell("objective", NO_VALUE, math.nan)
 
     mean = results.objective_label.natural(summary.objective.mean)
     decimals = objective_decimals(results)
-    return Cell("objective", format_number(mean, decimals), mean, format_margin(summary.objective.margin, decimals))
+    has_margin = summary.n_runs > 1 or not any(row.run > 0 for row in results.rows)
+    margin = format_margin(summary.objective.margin, decimals) if has_margin else ""
+    return Cell("objective", format_number(mean, decimals), mean, margin)
+
+
+def decisions_cell(summary: MethodSummary, results: ResultData) -> Cell:
+    """Return the length of an agent's training."""
+    decisions = decisions_of(results, summary.method)
+    return Cell(DECISIONS, "" if decisions is None else f"{decisions:,}", decisions or 0)
 
 
 def gap_cell(summary: MethodSummary, results: ResultData) -> Cell:
@@ -117,6 +127,7 @@ def main_cells(summary: MethodSummary, results: ResultData, reference: str) -> l
     """Return the cells that follow the method's name in every format."""
     return [
         Cell("kind", summary.kind),
+        decisions_cell(summary, results),
         score_cell(summary, results),
         objective_cell(summary, results),
         *([gap_cell(summary, results)] if results.best_known else []),
@@ -165,7 +176,7 @@ def detail_cells(summary: MethodSummary, results: ResultData, reference: str) ->
         rankings = [cell._replace(text=NO_VALUE) for cell in rankings]
 
     costs = [
-        Cell("steps", f"{summary.decisions:.1f}", summary.decisions),
+        Cell("decisions per episode", f"{summary.decisions:.1f}", summary.decisions),
         Cell("CPU time (s)", _seconds_text(summary.cpu), summary.cpu),
         Cell("peak memory (MB)", f"{summary.peak_mb:.3g}", summary.peak_mb),
     ]

@@ -4,7 +4,14 @@ import textwrap
 from collections.abc import Iterable
 
 from allocenv.evaluation.analysis.result_data import ResultData
-from allocenv.evaluation.analysis.summary import MethodSummary, best_rule, choose_reference, scale_of, summarize
+from allocenv.evaluation.analysis.summary import (
+    MethodSummary,
+    best_rule,
+    choose_reference,
+    scale_of,
+    shown_summaries,
+    summarize,
+)
 from allocenv.evaluation.tables.columns import NO_VALUE, Cell, main_cells, name_cell, without_constant_columns
 from allocenv.evaluation.tables.text import (
     NOT_SIGNIFICANT_SENTENCE,
@@ -12,6 +19,7 @@ from allocenv.evaluation.tables.text import (
     count_instances,
     interval_units,
     origin_ending,
+    setting_sentences,
     table_title,
 )
 from allocenv.utils.display.escaping import latex_text
@@ -24,9 +32,11 @@ def latex_table(results: ResultData, reference: str | None = None) -> str:
     """Return a `tabular`, with a note that explains its figures. It needs the package booktabs."""
     results = results.final()
     reference = choose_reference(results, reference)
-    rows = without_constant_columns([_row(summary, results, reference) for summary in summarize(results, reference)])
+    rows = without_constant_columns(
+        [_row(summary, results, reference) for summary in shown_summaries(results, reference)]
+    )
     alignments = "".join("l" if cell.number is None or cell.header == "score" else "r" for cell in rows[0])
-    note_lines = map(_with_plus_minus, textwrap.wrap(_note(results, reference), NOTE_WIDTH))
+    note_lines = map(_with_plus_minus, textwrap.wrap(_note(results, reference), NOTE_WIDTH, break_on_hyphens=False))
 
     lines = [
         f"% {printable(table_title(results))}",
@@ -47,8 +57,8 @@ def _row(summary: MethodSummary, results: ResultData, reference: str) -> list[Ce
     is_trained = summary.n_runs > 1 or summary.method in results.checkpoints
     seeds = Cell("seeds", str(summary.n_runs) if is_trained else "", summary.n_runs)
 
-    _, score, objective, *gap, difference, seconds = main_cells(summary, results, reference)
-    return [name, seeds, score, objective._replace(interval=""), *gap, difference, seconds]
+    _, decisions, score, objective, *gap, difference, seconds = main_cells(summary, results, reference)
+    return [name, seeds, decisions, score, objective._replace(interval=""), *gap, difference, seconds]
 
 
 def _note(results: ResultData, reference: str) -> str:
@@ -61,13 +71,15 @@ def _note(results: ResultData, reference: str) -> str:
         sentences.append(NOT_SIGNIFICANT_SENTENCE)
     if results.best_known and not all(row.legal for row in results.rows):
         sentences.append(PARTIAL_GAP)
-    return " ".join(sentences)
+    return " ".join([*sentences, *setting_sentences(results)])
 
 
 def _cell_text(cell: Cell) -> str:
     if cell.number is None or cell.text in ("", NO_VALUE) or cell.header.startswith("vs. "):
         return _with_plus_minus(cell.full_text)
-    return "$" + cell.full_text.replace("±", r"\pm").replace("%", r"\%") + "$"  # for a true minus sign
+    return (
+        "$" + cell.full_text.replace("±", r"\pm").replace("%", r"\%").replace(",", "{,}") + "$"
+    )  # for a true minus sign
 
 
 def _with_plus_minus(text: str) -> str:

@@ -12,7 +12,7 @@ from allocenv.core.reporting.differences import NOT_SIGNIFICANT, format_differen
 from allocenv.core.reporting.score import verdict
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.advice import describe_recommendation
-from allocenv.evaluation.analysis.result_data import ResultData
+from allocenv.evaluation.analysis.result_data import SHOWN, ResultData
 from allocenv.evaluation.analysis.summary import (
     MethodSummary,
     choose_reference,
@@ -30,6 +30,7 @@ from allocenv.evaluation.tables.text import (
     markdown_grid,
     wrap_sentences,
 )
+from allocenv.evaluation.tables.trainings import describe_differences, describe_lengths
 from allocenv.utils.display.console import print_lines
 from allocenv.utils.display.escaping import markdown_text
 from allocenv.utils.display.spelling import shortest_names
@@ -98,6 +99,8 @@ def overview_rows(results: ResultData, label: str, reference: str | None = None)
     summaries = {summary.method: summary for summary in summarize(results, reference)}
 
     featured = featured_methods(results, reference)
+    if shown := results.details.get(SHOWN):
+        featured = [summaries[method] for method in shown if summaries[method] in featured] or featured
     own_agents = [summary for summary in featured if summary.kind == kinds.YOURS]
     pretrained = next((summary for summary in featured if summary.kind == kinds.PRETRAINED and own_agents), None)
     return [
@@ -252,9 +255,10 @@ def terminal_table(overview: Overview, width: int) -> Table:
 
 
 def remarks(evaluations: Sequence[ResultData]) -> list[str]:
-    """Return the cautions that concern the table's rows, and all warnings, each after the name of its problem."""
+    """Return how the trainings differ, the cautions on the table's rows and all warnings, each after its problem."""
     lines = []
     for label, results in zip(problem_labels(evaluations), evaluations, strict=True):
         warnings = [f"Warning: {warning}" for warning in describe_warnings(results)]
-        lines += [f"{label} | {sentence}" for sentence in (*cautions(results), *warnings)]
+        trainings = [*describe_lengths(results), *describe_differences(results)]
+        lines += [f"{label} | {sentence}" for sentence in (*trainings, *cautions(results), *warnings)]
     return lines

@@ -60,7 +60,8 @@ def import_object(path: str) -> Any:
     except ModuleNotFoundError as error:
         if not f"{module_name}.".startswith(f"{error.name}."):
             raise  # the module exists, and one of its own imports has failed
-        raise UserError(f"{path}: {error}; expected a module that is installed or in the working folder.") from None
+        file = f"{module_name.replace('.', '/')}.py"
+        raise UserError(f"{path}: {error}; expected {file} in the working folder, or an installed module.") from None
 
     for name in object_name.split("."):
         if not hasattr(imported, name):
@@ -86,14 +87,22 @@ def files_run_by_import(module_name: str) -> list[Path]:
     if module_name in sys.modules:
         return []
 
-    package_name, *inner_names = module_name.split(".")
-    spec = _find_top_level(package_name)
-
-    specs = [spec]
-    for name in inner_names:
-        spec = PathFinder.find_spec(name, _folders_of(spec))
-        specs.append(spec)
+    specs = _find_specs(module_name)
     return [Path(spec.origin) for spec in specs if spec is not None and spec.has_location and spec.origin]
+
+
+def can_import(module_name: str) -> bool:
+    """Return whether `import_object` would find a module. Nothing is imported."""
+    return module_name in sys.modules or _find_specs(module_name)[-1] is not None
+
+
+def _find_specs(module_name: str) -> list[ModuleSpec | None]:
+    """Return the specs of the packages above a module, and then its own."""
+    package_name, *inner_names = module_name.split(".")
+    specs = [_find_top_level(package_name)]
+    for name in inner_names:
+        specs.append(PathFinder.find_spec(name, _folders_of(specs[-1])))
+    return specs
 
 
 def package_folders(module_name: str) -> list[Path]:

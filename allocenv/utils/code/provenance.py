@@ -104,14 +104,13 @@ def is_command_line() -> bool:
 def _command() -> str:
     """Return the command line that started this process."""
     launcher = ["allocenv"] if is_command_line() else ["python", Path(sys.argv[0]).name]
-    return command_line(*launcher, *map(_without_temporary_folders, sys.argv[1:]))
+    return command_line(*launcher, *map(without_temporary_folders, sys.argv[1:]))
 
 
-def _without_temporary_folders(argument: str) -> str:
+def without_temporary_folders(text: str) -> str:
     """Replace the folder of each temporary path by `TEMP`. Results are passed on, and outlive such a folder."""
-    parts = re.split("([=,])", argument)  # as in --out=PATH and source=PATH,PATH
-    temporary = Path(tempfile.gettempdir())
-    return "".join(f"TEMP/{Path(part).name}" if temporary in Path(part).parents else part for part in parts)
+    start = rf"(?<![\w./\\]){re.escape(tempfile.gettempdir())}[/\\]"
+    return re.sub(start + r"""([^=,'"\s]*[/\\](?=[^=,'"\s]))?""", "TEMP/", text)  # also in --out=PATH and in lists
 
 
 def _version(package: str) -> str | None:
