@@ -73,6 +73,7 @@ class ConfigLayers:
         file: the settings in the user's file or dictionary.
         overrides: those of `--set`.
         stands_alone: whether the base is the user's own file, whose entries no recipe may change.
+        has_input: whether `train --input` names the data, so that [own_data] applies.
     """
 
     base: ConfigTables
@@ -80,6 +81,7 @@ class ConfigLayers:
     file: Layer = NO_CHANGES
     overrides: Layer = NO_CHANGES
     stands_alone: bool = False
+    has_input: bool = False
 
     @classmethod
     def read(cls, config: ConfigSource, overrides: Mapping[str, Any] | None) -> "ConfigLayers":
@@ -133,10 +135,21 @@ class ConfigLayers:
         """The values that the user has chosen, by dotted key."""
         return (as_entries(self.base.tables) if self.stands_alone else {}) | self.settings
 
+    @property
+    def given_keys(self) -> set[str]:
+        """The dotted keys that an agent's defaults must leave alone. A file that stands alone gives whole tables."""
+        own_keys = as_entries(self.base.tables) if self.stands_alone else {}
+        return {*(".".join(key.split(".")[:2]) for key in own_keys), *self.settings, *self.recipe}
+
+    def with_overrides(self, values: Mapping[str, Any]) -> "ConfigLayers":
+        """Return the layers with further overrides, which take the place of any that have the same keys."""
+        entries = {key: value for key, value in self.overrides.entries.items() if key not in values}
+        return replace(self, overrides=_checked(self.overrides._replace(entries={**entries, **values}), self.base))
+
     def for_own_data(self) -> "ConfigLayers":
         """Return the layers for `--input`, in which the user's entries under [own_data] are settings of the file."""
         entries = {**self.file.entries, **_own_data(self.users_entries)}
-        return replace(self, file=self.file._replace(entries=entries))
+        return replace(self, file=self.file._replace(entries=entries), has_input=True)
 
     def with_recipe(self, entries: Mapping[str, Any]) -> "ConfigLayers":
         """Return the layers with further entries in the recipe. Those that the user has set are left out."""
@@ -149,13 +162,20 @@ class ConfigLayers:
         return self.overrides.source if is_overridden(key, self.overrides.entries) else self.base.source
 
     def merged(self) -> dict[str, Any]:
-        """Return the tables of the config. Raises ConfigError if an entry has the wrong depth."""
+        """Return the tables of the config.
+
+        Raises:
+            ConfigError: an entry has the wrong depth, or an override under [own_data] would have no effect.
+        """
         tables: dict[str, Any] = to_plain(self.base.tables)
         if not self.stands_alone and is_agent(str(tables.get("agent"))):
             drop_unsuited_rate(tables, self.settings.get("agent_params.optimizer"))
 
         layers = [self.recipe, self.file.entries, self.overrides.entries]
-        if any("params.source" in layer for layer in layers):
+        has_source = any("params.source" in layer for layer in layers)
+        if not self.has_input:
+            _validate_no_own_data(self.overrides, has_source)
+        if has_source:
             layers.insert(0, _own_data(as_entries(tables), "train_params."))
             layers.insert(-1, _own_data(self.users_entries, "train_params."))  # above the rest of the file
 
@@ -173,6 +193,14 @@ class ConfigLayers:
 def _own_data(entries: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:
     """Return the entries of [own_data] whose keys in that table start with a prefix."""
     return {key.removeprefix(OWN_DATA): value for key, value in entries.items() if key.startswith(OWN_DATA + prefix)}
+
+
+def _validate_no_own_data(overrides: Layer, has_source: bool) -> None:
+    """Raise ConfigError for an override that needs `--input`. Those of `train_params` apply to a `source` too."""
+    for key in _own_data(overrides.entries):
+        if not (has_source and key.startswith("train_params.")):
+            statement = f"{OWN_DATA}{key} has no effect without `train --input`. Set {key} instead"
+            raise ConfigError.saying(overrides.source, statement, field=OWN_DATA + key)
 
 
 def _are_known(problem: str, agent: str) -> bool:

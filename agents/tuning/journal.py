@@ -4,8 +4,10 @@ A process holds a lock on each trial that it has claimed, also while a worker on
 several commands can share a search, and the trials of a command that was killed are free to be resumed.
 """
 
+import os
 from dataclasses import asdict, replace
 from pathlib import Path
+from typing import Any
 
 import optuna
 from filelock import BaseFileLock, FileLock, Timeout
@@ -14,6 +16,7 @@ from optuna.storages.journal import JournalFileBackend, JournalFileOpenLock
 from optuna.trial import FrozenTrial, TrialState
 
 from allocenv.agents.config import RunConfig
+from allocenv.agents.tuning.suggestions import new_values
 from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, RUNNING, STOPPED, Trial, grace_steps, own_values
 
 N_STARTUP_TRIALS = 3  # trials that must complete before pruning starts
@@ -34,6 +37,7 @@ class Journal:
         optuna.logging.set_verbosity(optuna.logging.WARNING)
         path = str(folder / JOURNAL_FILE)
         file_lock = JournalFileOpenLock(path)  # the default is a symbolic link, which Windows lets few users make
+        _cut_unfinished_line(folder / JOURNAL_FILE, file_lock)
         self._study = optuna.create_study(
             study_name="study",
             storage=JournalStorage(JournalFileBackend(path, file_lock)),
@@ -42,30 +46,20 @@ class Journal:
         )
 
     def claim(self, n_trials: int) -> Trial | None:
-        """Return an abandoned trial, or else a new one; None if there are `n_trials` already."""
+        """Return an abandoned trial, or else a new one; None if there are `n_trials` already, or no untried values."""
         with FileLock(self._folder / CLAIM_LOCK):
             started = self._study.get_trials(deepcopy=False, states=(TrialState.RUNNING, *_FINAL_STATES.values()))
             number = next((entry.number for entry in started if self._is_abandoned(entry)), len(started))
-            is_new = number == len(started)
-            if is_new and number >= n_trials:
+            if number == len(started) and (number >= n_trials or not self._start_trial(started)):
                 return None
 
             self._locks[number] = self._lock_of(number)
             self._locks[number].acquire()
 
-            # Each trial has its own seed, so that a resumed search suggests the same values.
-            self._study.sampler = optuna.samplers.TPESampler(seed=self._config.seed + number)
-
-            # The first trial is the config. Optuna learns from those of its values that are within the ranges.
-            ranges = self._config.search
-            if number == 0:
-                values = {key: value for key, value in own_values(self._config).items() if value in ranges[key]}
-                ranges = {key: ranges[key] for key in values}
-                self._study.enqueue_trial(values, skip_if_exists=True)
-
-            trial = self._study.ask() if is_new else self._optuna_trial(number)
-            suggestions = {key: search_range.suggest(trial, key) for key, search_range in ranges.items()}
-            return Trial(number, RUNNING, values=own_values(self._config) if number == 0 else suggestions)
+            trial = self._optuna_trial(number)
+            keys = self._values_of_config() if number == 0 else self._config.search
+            values = {key: self._config.search[key].suggest(trial, key) for key in keys}
+            return Trial(number, RUNNING, values=own_values(self._config) if number == 0 else values)
 
     def should_prune(self, number: int, step: int, cost: float) -> bool:
         """Record a trial's cost at a step, and return whether the trial should end there."""
@@ -95,6 +89,26 @@ class Journal:
         with FileLock(self._folder / CLAIM_LOCK):  # no other process claims a trial meanwhile
             return [self._summarize(entry) for entry in self._study.get_trials(deepcopy=False)]
 
+    def _start_trial(self, started: list[FrozenTrial]) -> bool:
+        """Add a trial to the study, and return whether there were values left for it. The first one is the config."""
+        if not self._study.get_trials(deepcopy=False, states=[TrialState.WAITING]):  # as a killed command may leave one
+            values = (
+                new_values(self._config.search, started, self._config.seed) if started else self._values_of_config()
+            )
+            if values is None:
+                return False
+            self._study.enqueue_trial(values)
+
+        self._study.ask()
+        return True
+
+    def _values_of_config(self) -> dict[str, Any]:
+        """Return those of the config's own values that another trial could have too. Optuna learns from them."""
+        config = self._config
+        differing = {f"params.{name}" for name in config.train_params}  # a trial has one value for both tables
+        values = own_values(config)
+        return {key: value for key, value in values.items() if value in config.search[key] and key not in differing}
+
     def _summarize(self, entry: FrozenTrial) -> Trial:
         trial = Trial(**entry.user_attrs.get("result", {"number": entry.number, "state": RUNNING}))
         if not entry.state.is_finished():
@@ -118,3 +132,17 @@ class Journal:
 
     def _optuna_trial(self, number: int) -> optuna.Trial:
         return optuna.Trial(self._study, self._study.get_trials(deepcopy=False)[number]._trial_id)
+
+
+def _cut_unfinished_line(file: Path, lock: JournalFileOpenLock) -> None:
+    """Remove the half line that a full disk may have left. Optuna would append to it, and then fail to read it."""
+    if not file.is_file():
+        return
+
+    lock.acquire()  # or the line might be one that another process is writing
+    try:
+        content = file.read_bytes()
+        if not content.endswith(b"\n"):
+            os.truncate(file, content.rfind(b"\n") + 1)
+    finally:
+        lock.release()

@@ -11,6 +11,7 @@ from matplotlib.figure import Figure
 
 from allocenv.agents.config import RunConfig, format_assignments
 from allocenv.agents.config.commands import OTHER_DATA, program_words
+from allocenv.agents.tuning.trial_configs import TrialConfigs
 from allocenv.agents.tuning.trials import COMPLETE, PRUNED, Trial, best_trial, rank_trials
 from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.score import ObjectiveLabel
@@ -30,8 +31,9 @@ _MARKERS = {COMPLETE: "o", PRUNED: "x"}
 _PANEL_INCHES = 3
 
 
-def write_trials(folder: Path, config: RunConfig, trials: Sequence[Trial]) -> None:
+def write_trials(folder: Path, configs: TrialConfigs, trials: Sequence[Trial]) -> None:
     """Write the table and the plot. If a trial has completed, also write the best config, ready for `train`."""
+    config = configs.searched
     keys = list(config.search)
     label = ObjectiveLabel.of(config.make_validation_problem())
     write_atomically(folder / TRIALS_TABLE, _format_csv(trials, keys, label))
@@ -39,7 +41,7 @@ def write_trials(folder: Path, config: RunConfig, trials: Sequence[Trial]) -> No
 
     best = best_trial(trials)
     if best is not None:
-        write_atomically(folder / BEST_CONFIG, best.config(config, "best").to_toml())
+        write_atomically(folder / BEST_CONFIG, configs.of(best, "best").to_toml())
 
 
 def read_trials(folder: Path) -> tuple[list[str], list[list[str]]]:

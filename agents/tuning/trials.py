@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.config.overrides import apply_override
+from allocenv.agents.config.overrides import apply_override, as_entries
 from allocenv.problems.registry import PROBLEMS
 from allocenv.utils.errors import one_line
 
@@ -42,20 +42,12 @@ class Trial:
         """Whether the trial trains the config as it is, even if that lies outside the ranges."""
         return self.number == 0
 
-    def config(self, searched_config: RunConfig, ending: str) -> RunConfig:
-        """Return the trial's config, with this ending to its name. Raises ConfigError if its values conflict."""
-        return _with_values(searched_config, f"{searched_config.name}-{ending}", {} if self.is_config else self.values)
-
 
 def own_values(config: RunConfig) -> dict[str, Any]:
-    """Return the config's own value for each key of its [search]."""
-    tables = config.to_dict() | {"train_params": config.params_in_training}
-
-    values = {}
-    for dotted_key in config.search:
-        table, _, key = dotted_key.partition(".")
-        values[dotted_key] = tables[table].get(key, getattr(PROBLEMS[config.problem], key, None))
-    return values
+    """Return the config's own value for each key of its [search]; None where it has none."""
+    entries = as_entries(config.to_dict() | {"train_params": config.params_in_training})
+    problem_class = PROBLEMS[config.problem]
+    return {key: entries.get(key, getattr(problem_class, key.partition(".")[2], None)) for key in config.search}
 
 
 def configs_with_data(config: RunConfig) -> Iterator[RunConfig]:
@@ -65,21 +57,21 @@ def configs_with_data(config: RunConfig) -> Iterator[RunConfig]:
         names = [choice for choice in search_range.choices if isinstance(choice, str)]
         for name in names if key.startswith(("params.", "train_params.")) else ():
             with suppress(ConfigError):  # a trial with this choice fails
-                variant = _with_values(config, config.name, {key: name})
+                variant = with_values(config, {key: name})
                 variant.make_problem()
                 variant.make_validation_problem()
                 yield variant
 
 
-def _with_values(config: RunConfig, name: str, values: Mapping[str, Any]) -> RunConfig:
+def with_values(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:
+    """Return a config in which only these entries differ. Unlike with `--set`, no default follows them."""
     tables = config.to_dict()
-    tables["name"] = name
     for dotted_key, value in values.items():
         if dotted_key.startswith("params."):  # otherwise the searched value would have no effect on the training
             tables["train_params"].pop(dotted_key.removeprefix("params."), None)
         apply_override(tables, dotted_key, value)
 
-    return RunConfig.from_dict(tables, source=name)
+    return RunConfig.from_dict(tables, source=config.name)
 
 
 def reason_of_failure(error: Exception) -> str:

@@ -23,8 +23,8 @@ AGENT_PARAMS = {
     "ent_coef_decay": True,
     "max_grad_norm": 2.0,
     "ortho_init": False,
-    "optimizer_kwargs": {"weight_decay": 0.2, "renew_every": 30},
 }
+OPTIMIZER_KWARGS = {"weight_decay": 0.2, "renew_every": 30}
 GROUP_SIZE = 8
 LAMBDA_WITHOUT_GROUPS = 0.85
 
@@ -53,9 +53,10 @@ def with_recipe(config: RunConfig, given: Collection[str], may_use_groups: bool)
     if "agent_params.group_size" not in given and may_use_groups:
         group_size = _largest_divisor(train.n_envs, at_most=GROUP_SIZE)
 
-    values = AGENT_PARAMS | {"group_size": group_size}
+    values: dict[str, Any] = AGENT_PARAMS | {"group_size": group_size}
     if group_size == 1:
         values["gae_lambda"] = LAMBDA_WITHOUT_GROUPS
+    values["optimizer_kwargs"] = OPTIMIZER_KWARGS | dict(config.agent_params.optimizer_kwargs)  # tables are merged
     agent_params = replace(config.agent_params, **changes("agent_params", values))
     return replace(config, train=train, agent_params=agent_params)
 

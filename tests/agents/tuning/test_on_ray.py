@@ -4,6 +4,7 @@ import json
 import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from threading import Event
 
@@ -15,6 +16,7 @@ from allocenv.agents.files.runs import find_runs
 from allocenv.agents.training.run_dir import last_weights
 from allocenv.agents.tuning.report import read_trials
 from allocenv.agents.tuning.run import run_tuning
+from allocenv.agents.tuning.trials import with_values
 from tests.support.own_inputs import write_days
 from tests.support.waiting import wait_until
 
@@ -61,7 +63,15 @@ def _usual_priority(monkeypatch):
 
 def search(config, folder, n_trials, engine):
     """Run a search with one worker, and return its table and the last weights of each trial."""
-    run_tuning(config, "config", Path(folder), n_trials, EngineOptions(engine, processes=1), progress=False)
+    run_tuning(
+        config,
+        partial(with_values, config),
+        "config",
+        Path(folder),
+        n_trials,
+        EngineOptions(engine, processes=1),
+        progress=False,
+    )
     return read_trials(Path(folder)), {run.name: last_weights(run) for run in find_runs(Path(folder))}
 
 

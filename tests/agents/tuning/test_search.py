@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from unittest.mock import patch
 
@@ -23,7 +24,17 @@ from allocenv.agents.training.validation import MeanMetrics
 from allocenv.agents.tuning.journal import Journal
 from allocenv.agents.tuning.report import conclusion, read_trials
 from allocenv.agents.tuning.run import run_tuning, validate_same_search
-from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, RUNNING, STOPPED, Trial, best_trial, own_values
+from allocenv.agents.tuning.trials import (
+    COMPLETE,
+    FAILED,
+    PRUNED,
+    RUNNING,
+    STOPPED,
+    Trial,
+    best_trial,
+    own_values,
+    with_values,
+)
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.problems.registry import REGISTRY
 from allocenv.utils.files.folders import holds_data
@@ -70,7 +81,7 @@ def search_with(evaluate_fn, config, folder, n_trials):
     """Run a search with this function in place of the validation, and return its trials."""
     with patch("allocenv.agents.tuning.search.Validation") as validation:
         validation.of.return_value = evaluate_fn
-        run_tuning(config, "config", folder, n_trials, EngineOptions(), progress=False)
+        run_tuning(config, partial(with_values, config), "config", folder, n_trials, EngineOptions(), progress=False)
     return Journal(config, folder).trials()
 
 
