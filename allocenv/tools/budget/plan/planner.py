@@ -13,6 +13,8 @@ from allocenv.problems.budget.solvers.knapsack_rl import MAX_ROLLOUTS, estimate_
 from allocenv.utils.errors import UserError
 from allocenv.utils.options import validate_range
 
+SHUFFLE_SEED = 0
+
 
 @dataclass(frozen=True)
 class PlanOptions:
@@ -36,7 +38,15 @@ class PlanOptions:
                 f"--total: expected {self.group} to {max_total} rollouts for {n_prompts} prompts in groups of "
                 f"{self.group}, got {self.total}. --group sets another size."
             )
-        return self.total // self.group
+
+        n_groups, n_left = divmod(self.total, self.group)
+        if n_left:
+            lower, higher = self.total - n_left, self.total - n_left + self.group
+            raise UserError(
+                f"--total: expected a multiple of {self.group}, the mean size of a group, such as {lower} or {higher}; "
+                f"got {self.total}. --group sets another size."
+            )
+        return n_groups
 
 
 class Plan(NamedTuple):
@@ -66,7 +76,7 @@ def make_plan(history: RolloutHistory, options: PlanOptions) -> Plan:
 
     # Knapsack RL takes all prompts in turn, so those with the fewest visits come first.
     past_visits = sum_by_prompt(history.rollouts > 0).astype(np.int64)
-    chosen = np.argsort(past_visits, kind="stable")[:n_groups]
+    chosen = _least_visited(history.ids, past_visits, n_groups)
     rollouts = np.zeros(n_prompts, np.int64)
     rollouts[chosen] = knapsack_rl(recent_rewards[chosen], options.group)
 
@@ -79,3 +89,13 @@ def make_plan(history: RolloutHistory, options: PlanOptions) -> Plan:
         past_rollouts=sum_by_prompt(history.rollouts).astype(np.int64),
         recent_rate=np.where(has_estimate, rates, np.nan),
     )
+
+
+def _least_visited(ids: list[str], n_visits: LongArray, n_prompts: int) -> LongArray:
+    """Return the indices of so many prompts, those with the fewest visits first, and otherwise in the file's order.
+
+    A fixed shuffle of the ids decides which of the tied ones are left out, since a table is often sorted by source.
+    """
+    shuffled = np.random.default_rng(SHUFFLE_SEED).permutation(sorted(range(len(ids)), key=ids.__getitem__))
+    chosen = np.sort(shuffled[np.argsort(n_visits[shuffled], kind="stable")[:n_prompts]])
+    return chosen[np.argsort(n_visits[chosen], kind="stable")]
