@@ -39,6 +39,9 @@ class Batch(Generic[ProblemT]):
 
     Attributes:
         is_idle: the rows whose actions the caller discards, [B]. `rollout` marks those whose episodes have ended.
+        instances: the instance on which each row was last started. `load_state_dict` leaves them as they are.
+        n_starts: the episodes that have been started so far.
+        n_steps: the calls of `step` so far.
     """
 
     def __init__(self, problem: ProblemT, n: int, seed: int = 0, threads: int = 1) -> None:
@@ -52,6 +55,9 @@ class Batch(Generic[ProblemT]):
         self.state: State = problem.allocate_state(n)
         self.outcome = Outcome.zeros(n)
         self.is_idle: BoolArray = np.zeros(n, np.bool_)
+        self.instances: list[Instance] = [None] * n
+        self.n_starts = 0
+        self.n_steps = 0
 
         # Check this early: the planner would report an error in `step` as a failure of every solver.
         uses_default_step = unwrap(type(problem).step) is Problem.step
@@ -101,7 +107,7 @@ class Batch(Generic[ProblemT]):
         """
         for row in rows:
             instance = self.problem.sample_instance(self.rngs[row])
-            self.problem.reset_row(self.state, row, instance)
+            self._start(row, instance)
 
     def load(self, instances: Sequence[Instance]) -> None:
         """Start an episode on each of the given instances.
@@ -117,7 +123,7 @@ class Batch(Generic[ProblemT]):
 
         for row, instance in enumerate(instances):
             try:
-                self.problem.reset_row(self.state, row, instance)
+                self._start(row, instance)
             except ValueError as error:
                 hint = "problem.for_instances([instance]) has room for one of another size"
                 if type(self.problem).for_instances is Problem.for_instances:
@@ -131,7 +137,8 @@ class Batch(Generic[ProblemT]):
         Args:
             instance: the instance, which must fit the arrays.
         """
-        self.problem.reset_row(self.state, 0, instance)
+        self._start(0, instance)
+        self.instances[:] = [instance] * self.n
         self.problem.observe(self.state, Observation.zeros(self.n, self.problem.sizes), 0, 1)
 
         for _, array in named_arrays(self.state):
@@ -149,6 +156,7 @@ class Batch(Generic[ProblemT]):
         batch.state = take_rows(self.state, rows)
         batch.outcome = Outcome.zeros(batch.n)
         batch.is_idle = self.is_idle[rows]
+        batch.instances = [self.instances[row] for row in rows.tolist()]
         batch.rngs = [self.rngs[row] for row in rows.tolist()]
         return batch
 
@@ -162,6 +170,7 @@ class Batch(Generic[ProblemT]):
         if actions.shape != (self.n, 2):
             raise ValueError(f"Expected actions of shape ({self.n}, 2), got {actions.shape}.")
 
+        self.n_steps += 1
         self._for_all_rows(self.problem.step, self.state, actions, self.outcome)
         return self.outcome
 
@@ -291,6 +300,11 @@ class Batch(Generic[ProblemT]):
             self._pool.shutdown()
         self._threads = 1
         self._start_threads()
+
+    def _start(self, row: int, instance: Instance) -> None:
+        self.problem.reset_row(self.state, row, instance)
+        self.instances[row] = instance
+        self.n_starts += 1
 
     def __getstate__(self) -> dict[str, Any]:
         return {name: value for name, value in vars(self).items() if name != "_pool"}  # threads cannot be pickled

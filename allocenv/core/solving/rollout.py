@@ -43,6 +43,10 @@ class Policy(Protocol):
         """Return the actions, [B, 2]."""
 
 
+#: Given the problem and a random generator, it returns a policy that has no memory of earlier episodes.
+MakePolicy: TypeAlias = Callable[[Any, np.random.Generator], Policy]
+
+
 class SimulatedPolicy(ABC):
     """A policy that runs inside the problem's simulator, such as a cache policy that also chooses its own evictions.
 
@@ -322,7 +326,7 @@ class PolicySolver:
         name: the solver name reported in `Solution.found_by`.
     """
 
-    def __init__(self, make: Callable[[Any, np.random.Generator], Policy], name: str = "") -> None:
+    def __init__(self, make: MakePolicy, name: str = "") -> None:
         self.make = make
         self.name = name
 

@@ -17,6 +17,7 @@ from allocenv.problems.storage.reward.reward import SAVING
 from allocenv.problems.storage.simulator.devices import DEVICES, Device
 from allocenv.problems.storage.solvers.online import ONLINE_LEARNERS
 from allocenv.problems.storage.solvers.registry import DESCRIPTIONS, OPEN_LOOP_POLICIES, TUNED_HEAT, solvers_for
+from allocenv.problems.storage.solvers.step_policies import step_policies
 
 MIN_DISCOUNT_FOR_SAVING = 0.5
 
@@ -51,6 +52,7 @@ CATALOGUE = {
 SPEC = ProblemSpec(
     Storage,
     solvers=solvers_for,
+    step_policies=step_policies,
     solver_descriptions=DESCRIPTIONS,
     solver_requirements={name: {"loop": "open"} for name in OPEN_LOOP_POLICIES}
     | {"linear": {"loop": "open", "devices": "H,L_SSD"}, TUNED_HEAT: {"heat_settings": "NAME=VALUE,..."}},

@@ -17,6 +17,7 @@ from allocenv.problems.vm.solvers.large.divide_and_conquer import divide_if_larg
 from allocenv.problems.vm.solvers.linear import is_tuned_for
 from allocenv.problems.vm.solvers.look_ahead import LookAhead
 from allocenv.problems.vm.solvers.registry import DESCRIPTIONS, SINGLE_NODE_SOLVERS, solvers_for
+from allocenv.problems.vm.solvers.step_policies import step_policies
 from allocenv.utils.notes import Note, Weight, merge_notes
 
 METRIC_LABELS = {"gain": "improvement of the objective", "moves": "migrations", "emptied": "machines emptied"}
@@ -70,6 +71,7 @@ def notes(problem: VMRescheduling, clusters: Sequence[Cluster]) -> list[Note]:
 SPEC = ProblemSpec(
     VMRescheduling,
     solvers=solvers_for,
+    step_policies=step_policies,
     solver_descriptions=DESCRIPTIONS,
     solver_requirements={
         **{name: {"objective": "cpu:16"} for name in SINGLE_NODE_SOLVERS},

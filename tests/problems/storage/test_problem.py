@@ -14,7 +14,7 @@ from allocenv.problems.storage.problem import MODES, Storage
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.solvers.heat import HeatReplayer
 from allocenv.problems.storage.solvers.registry import replay_policy
-from tests.support.storage_heat import heat_policy
+from allocenv.problems.storage.solvers.step_policies import heat_policy
 from tests.support.storage_traces import random_trace, trace_of
 
 FAST = 0

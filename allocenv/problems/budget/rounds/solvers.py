@@ -5,7 +5,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core.solving.linear_rule import LinearRule
-from allocenv.core.solving.rollout import Policy, PolicySolver
+from allocenv.core.solving.rollout import MakePolicy, Policy, PolicySolver
 from allocenv.core.solving.solver import SolverSpec
 from allocenv.problems.budget.rounds import observation
 from allocenv.problems.budget.rounds.methods import SAMPLERS
@@ -63,6 +63,11 @@ def solvers_for(problem: RolloutRounds) -> dict[str, SolverSpec]:
     if not problem.single_update:  # a sampler learns from all updates of a run
         solvers |= {name: _spec(SamplerPolicy(make_sampler), name) for name, make_sampler in SAMPLERS.items()}
     return solvers
+
+
+def step_policies(problem: RolloutRounds) -> dict[str, MakePolicy]:
+    """Return the rules as policies. Like an agent, `tuned_retry` is then bound by the problem's `reserve`."""
+    return {"tuned_retry": lambda problem, rng: RetryConstants().as_rule()}
 
 
 def _spec(policy: Policy, name: str, reserve: float = 0.0) -> SolverSpec:

@@ -11,7 +11,7 @@ from allocenv.problems.budget.rounds.model import State
 from allocenv.problems.budget.rounds.problem import RolloutRounds
 from allocenv.problems.budget.rounds.sampler import PromptSampler
 from allocenv.problems.budget.rounds.simulation import SamplerPolicy
-from allocenv.problems.budget.rounds.solvers import DESCRIPTIONS, solvers_for
+from allocenv.problems.budget.rounds.solvers import DESCRIPTIONS, solvers_for, step_policies
 from allocenv.utils.notes import Note, Weight
 
 BASELINES = Baselines(
@@ -51,6 +51,7 @@ def read_clock(problem: RolloutRounds, state: State, n_decisions: int) -> tuple[
 SPEC = ProblemSpec(
     RolloutRounds,
     solvers=solvers_for,
+    step_policies=step_policies,
     solver_descriptions=DESCRIPTIONS,
     solver_requirements={name: {"single_update": None} for name in SAMPLERS},
     method_classes={PromptSampler: SamplerPolicy},

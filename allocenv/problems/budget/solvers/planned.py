@@ -7,6 +7,7 @@ import numpy as np
 
 from allocenv.core import FloatArray, IntArray, LongArray
 from allocenv.core.batch import Batch
+from allocenv.core.resource_state import UNPLACED
 from allocenv.jit import interpreted
 from allocenv.problems.budget.instances.pool import expected_lengths
 from allocenv.problems.budget.model import TOKENS, UPDATE, State, current_stage
@@ -25,23 +26,29 @@ _freshness = interpreted(freshness)  # takes arrays
 
 
 class PlannedPolicy:
-    """A policy that follows a plan until the update's tokens are used up, and stops if the plan ends before that."""
+    """A policy that follows a plan until the update's tokens are used up, and stops if the plan ends before that.
+
+    It skips the prompts to which another policy has given a group.
+    """
 
     def __init__(self, plan_update: PlanUpdate) -> None:
         self.plan_update = plan_update
-        self._plans: dict[int, Groups] = {}  # by row
+        self._plans: dict[int, tuple[int, Groups]] = {}  # by row, with the number of their update
 
     def __call__(self, batch: Batch[Budget]) -> IntArray:
         state = batch.state
         actions = np.tile(np.array(batch.problem.noop_action, np.int32), (batch.n, 1))
 
         for row in np.flatnonzero(state.update < state.n_updates).tolist():
-            n_started = state.alloc.n_held[row, UPDATE]
-            if n_started == 0:
-                self._plans[row] = self.plan_update(batch.problem, state, row)
+            update, groups = self._plans.get(row, (None, []))
+            if state.alloc.n_held[row, UPDATE] == 0 or update != state.update[row]:
+                groups = self.plan_update(batch.problem, state, row)
+                self._plans[row] = int(state.update[row]), groups
 
-            if n_started < len(self._plans[row]):
-                slot, n_rollouts = self._plans[row][n_started]
+            while groups and state.alloc.bin_of[row, groups[0][0]] != UNPLACED:
+                del groups[0]
+            if groups:
+                slot, n_rollouts = groups[0]
                 actions[row] = slot, n_rollouts - MIN_GROUP
         return actions
 

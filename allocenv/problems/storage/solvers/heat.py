@@ -137,9 +137,9 @@ def _replay(
             elif chooser == AT_RANDOM:
                 slot, device = _choose_at_random(system, state, candidates, rng)
             elif chooser == BY_READAHEAD:
-                slot, device = _choose_by_readahead(system, history, state, candidates, 0)
+                slot, device = choose_by_readahead(system, history, state, candidates, 0)
             else:
-                slot, device = _choose_by_rule(
+                slot, device = choose_by_rule(
                     requests, system, history, settings, prefetch_settings, state, prices, candidates, 0
                 )
 
@@ -154,7 +154,7 @@ def _replay(
 
 
 @kernel
-def _choose_by_rule(
+def choose_by_rule(
     requests: Requests,
     system: CompiledSystem,
     history: History,
@@ -255,7 +255,7 @@ def _log_odds(
 
 
 @kernel
-def _choose_by_readahead(
+def choose_by_readahead(
     system: CompiledSystem, history: History, state: State, candidates: CandidateExtents, row: int
 ) -> tuple[int, int]:
     """Return the nearest extent of the readahead window that can go to the fastest device, or else the stop."""

@@ -23,9 +23,9 @@ from allocenv.problems.storage.solvers.choosers import BY_READAHEAD
 from allocenv.problems.storage.solvers.heat import HeatReplayer
 from allocenv.problems.storage.solvers.registry import POLICIES, replay_policy
 from allocenv.problems.storage.solvers.replay import ReplayPolicy
+from allocenv.problems.storage.solvers.step_policies import heat_policy
 from tests.reference.storage_heat_reference import SlowHeat
 from tests.reference.storage_prefetch_reference import SlowMigration
-from tests.support.storage_heat import heat_policy
 from tests.support.storage_traces import assert_same_devices, random_trace, slow_twin, trace_of
 
 any_devices = st.sampled_from(("H,M", "H,L_SSD", "H,M,L_SSD", "H,M,M,L_SSD"))

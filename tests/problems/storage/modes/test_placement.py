@@ -16,9 +16,9 @@ from allocenv.problems.storage.reward.reward import PAYOUT_REQUESTS
 from allocenv.problems.storage.simulator.costs import eviction_us
 from allocenv.problems.storage.simulator.heat_settings import heat_settings_of
 from allocenv.problems.storage.solvers.registry import replay_policy
+from allocenv.problems.storage.solvers.step_policies import heat_policy
 from tests.reference.storage_heat_reference import SlowHeat
 from tests.reference.storage_placement_reference import SlowGains, SlowPlacement
-from tests.support.storage_heat import heat_policy
 from tests.support.storage_traces import assert_same_devices, random_trace, slow_twin, trace_of
 
 SIMULATIONS = (

@@ -17,8 +17,8 @@ from allocenv.problems.storage.simulator.heat_settings import (
 )
 from allocenv.problems.storage.solvers.heat_tuning import tune_heat
 from allocenv.problems.storage.solvers.registry import replay_policy
+from allocenv.problems.storage.solvers.step_policies import heat_policy
 from allocenv.utils.errors import UserError
-from tests.support.storage_heat import heat_policy
 
 CHANGES = "min_reserve=0.4,count_weight_1=0.5,bias=-0.5"
 
