@@ -120,7 +120,8 @@ def _policies(problem: Problem) -> dict[str, MakePolicy]:
         if not isinstance(spec.solver.make(problem, np.random.default_rng(0)), SimulatedPolicy):
             policies[name] = spec.solver.make
 
-    return policies | dict(spec_of(problem).step_policies(problem))
+    step_policies = spec_of(problem).step_policies
+    return policies | dict(step_policies(problem) if step_policies else {})
 
 
 def _unmet_interface(problem: Problem, spec: SolverSpec) -> list[str]:

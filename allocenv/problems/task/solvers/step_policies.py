@@ -4,6 +4,7 @@ A heuristic chooses its teams on a copy of the episode that has its own kind of 
 member at a time.
 """
 
+from dataclasses import replace
 from functools import partial
 from typing import TypeAlias
 
@@ -12,7 +13,6 @@ import numpy as np
 from allocenv.core import IntArray
 from allocenv.core.arrays import copy_arrays, load_arrays
 from allocenv.core.batch import Batch
-from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.rollout import MakePolicy, PolicySolver
 from allocenv.core.solving.solver import SolverSpec
 from allocenv.problems.task.members.state import is_in_reach
@@ -32,7 +32,7 @@ class MemberByMember:
         assert isinstance(spec.solver, PolicySolver)
         self._name = spec.solver.name
         self._problem = problem
-        self._copy: Batch[TaskAllocation] = Batch(with_interface(problem, spec.interface), 1)
+        self._copy = Batch(replace(problem, action=str(spec.interface["action"])), 1)
         self._copy.state.teams.solved_task[:] = NO_TASK
         self._policy = spec.solver.make(self._copy.problem, rng)
 
