@@ -44,7 +44,7 @@ problem = "missions"
 agent = "two_stage"
 params = { source = "days" }
 agent_params = { n_steps = 8, batch_size = 16 }
-search = { "train.learning_rate" = { choices = [1000.0] } }
+search = { "train.learning_rate" = { choices = [900.0] } }
 
 [train]
 learning_rate = 1000.0
