@@ -50,6 +50,7 @@ def train(
     config: Config | Sequence[Config],
     *,
     input: PathLike | None = None,
+    steps: int | None = None,
     seed: int | None = None,
     seeds: int | None = None,
     init: PathLike | None = None,
@@ -76,6 +77,8 @@ def train(
             any of these. A file or dictionary changes the built-in config of its problem and agent, as `overrides` do.
         input: a file or folder of your own data. The pretrained agent is briefly fine-tuned on one part, and evaluated
             on the rest. That evaluation is saved beside the runs. Name any `columns` or `format` among the `overrides`.
+        steps: the length of the training in decisions, rounded up to a whole update; in episodes for `preassign` and
+            `preassign_sac`. By default, it is the config's `train.total_steps`, which counts the algorithm's own steps.
         seed: a random seed that overrides the config's (default: 0).
         seeds: the number of consecutive seeds to train, from that one on.
         init: weights to fine-tune: a pretrained name, a run, a checkpoint, a .safetensors or an SB3 .zip file. The
@@ -110,7 +113,7 @@ def train(
     from allocenv.agents.engines.scheduler import run_trainings
     from allocenv.evaluation.conclusion.judging import conclude
 
-    _validate_counts(seeds=seeds, processes=processes, widen=widen)
+    _validate_counts(steps=steps, seeds=seeds, processes=processes, widen=widen)
     if init is not None and not isinstance(init, str | os.PathLike):
         raise UserError(f"init: expected a name or a path, got {type(init).__name__}. Save the model first.")
 
@@ -118,10 +121,13 @@ def train(
     settings = distinct_settings([*read_overrides(overrides).items(), *start.items()])
     if seed is not None and settings.get("seed", seed) != seed:
         raise ArgumentError(f"`seed`: the seed is set twice, to {seed} and {settings['seed']}. Leave one of them out.")
+    if steps is not None and {"train.total_steps", "total_steps"} & settings.keys():
+        raise ArgumentError("`steps`: the length is set twice, here and as train.total_steps. Leave one of them out.")
 
     engine_options = EngineOptions(engine, address, processes)
     options = TrainOptions(
         overrides=settings,
+        steps=steps,
         seed=seed,
         seeds=seeds,
         planners_params=planners_params,
@@ -196,6 +202,12 @@ def load(source: object) -> Agent:
     if agent.checkpoint is not None and agent.checkpoint.edited_code:
         edited = ", ".join(agent.checkpoint.edited_code)
         _log.warning("Warning: a file behind %s has changed since %s was trained.", edited, source)
+
+    record = agent.training_record
+    if record is not None and record.card is None and record.environment != record.config.environment:
+        _log.warning(
+            "Warning: %s was trained on %s, and plays %s.", source, record.environment, record.config.environment
+        )
     return agent
 
 

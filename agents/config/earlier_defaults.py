@@ -34,6 +34,8 @@ def with_stored_defaults(
     present, earlier = as_entries(config.to_dict()), as_entries(stored.to_dict())
     changed_keys = [key for key in present | earlier if present.get(key) != earlier.get(key)]
     kept_keys = [key for key in changed_keys if not is_overridden(key, chosen)]
+    if stored.search and stored.search != config.search and "search" not in users_entries:
+        kept_keys.append("search")
     if not kept_keys:
         return config
     warn_once(f"Note: {folder} began with allocenv {version}, and keeps its values of {short_list(kept_keys)}.")
@@ -41,7 +43,8 @@ def with_stored_defaults(
     entries = {key: value for key, value in present.items() if key not in kept_keys}
     entries |= {key: earlier[key] for key in kept_keys if key in earlier}
 
+    search = stored.search if "search" in kept_keys else config.search
     tables: dict[str, Any] = {}
     for key, value in entries.items():
         apply_override(tables, key, value)
-    return replace(RunConfig.from_dict(tables, str(folder)), search=config.search, own_data=config.own_data)
+    return replace(RunConfig.from_dict(tables, str(folder)), search=search, own_data=config.own_data)

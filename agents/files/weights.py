@@ -38,7 +38,7 @@ def read_exported(file: Path) -> tuple[Weights, ModelCard]:
 
     content = read_content(file)
     try:
-        weights = load(content)
+        weights = dict(sorted(load(content).items()))  # their order differs from call to call
     except SafetensorError as error:
         raise InputError(str(file), "content", str(error), "a complete safetensors file") from None
 

@@ -9,8 +9,9 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.agents.config import RunConfig, code, resolving
+from allocenv.agents.config import RunConfig, code, format_assignments, resolving
 from allocenv.agents.files.checkpoint import read_checkpoint, read_header
+from allocenv.agents.files.runs import find_runs
 from allocenv.agents.training.run_dir import find_checkpoint, read_evaluations, recorded_sessions
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.inputs.grouping import load_agent_groups
@@ -151,6 +152,22 @@ def test_on_a_later_environment_a_run_keeps_its_optimiser_and_begins_new_episode
     assert evaluations[: len(earlier_evaluations)] == earlier_evaluations
     assert read_header(find_checkpoint(run, "last")).best  # results of the old environment do not compete
     assert allocenv.load(run).training_record.environment == LATER_ID
+
+
+def test_the_same_command_continues_a_search_with_its_own_defaults(upgrade, succeeds, fails):
+    options = [word for assignment in format_assignments(SETTINGS) for word in ("--set", assignment)]
+    command = ["tune", "mine.toml", *options, "--set", "name=mine", "--no-progress"]
+    Path("mine.toml").write_text(
+        'problem = "voting"\nagent = "two_stage"\nsearch."train.learning_rate" = { low = 0.001, high = 0.01 }'
+    )
+    succeeds(*command, "--trials", 1)
+    entropy = RunConfig.load("voting").agent_params.ent_coef
+
+    upgrade(entropy=0.5)
+    succeeds(*command, "--trials", 3)
+
+    assert [RunConfig.of_run(run).agent_params.ent_coef for run in find_runs(Path("runs"))] == [entropy] * 3
+    assert "agent_params.clip_range has changed" in fails(*command, "--set", "agent_params.clip_range=0.125")
 
 
 def test_a_benchmark_keeps_its_runs_and_marks_those_of_an_earlier_environment(upgrade):

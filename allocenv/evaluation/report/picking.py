@@ -10,6 +10,7 @@ from allocenv.evaluation.report.charts import UNFINISHED, CurveGroup
 from allocenv.evaluation.results import Results
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import ArgumentError
+from allocenv.utils.notes import Note, Weight
 
 T = TypeVar("T")
 
@@ -57,8 +58,11 @@ def picked_results(results: Results, picks: Mapping[str, str | None], reference:
     def of_kept(by_method: Mapping[str, T]) -> dict[str, T]:
         return {method: value for method, value in by_method.items() if method in kept}
 
+    # The stored notes still have the methods' own names.
+    renamings = ", ".join(f"{label} is {method}" for method, label in labels.items() if label != method)
     picked = replace(
         results,
+        notes=(*results.notes, Note(f"{renamings}.", Weight.DETAIL)) if renamings else results.notes,
         rows=[row for row in results.rows if row.method in kept],
         kinds=of_kept(results.kinds),
         warnings=of_kept(results.warnings),

@@ -6,6 +6,7 @@ from typing import Any
 
 from allocenv.agents.base import Trainable
 from allocenv.agents.config import RunConfig
+from allocenv.agents.config.layers import OWN_DATA
 from allocenv.agents.config.overrides import PARAMS_PREFIX, flatten_tables
 from allocenv.agents.sb3.policy_choice import has_masked_default_policy
 from allocenv.evaluation.suite.algorithms import Algorithm
@@ -24,6 +25,8 @@ def validate_overrides(overrides: Mapping[str, Any]) -> None:
     for key in flatten_tables(overrides):
         if key in FIXED_KEYS or key.startswith((PARAMS_PREFIX, "train_params.")) or _is_problem_param(key):
             raise UserError(f"{key}: the benchmark fixes this, so that scores can be compared. Leave it out.")
+        if key.startswith(OWN_DATA):
+            raise UserError(f"{key} has no effect on the benchmark. Set {key.removeprefix(OWN_DATA)} instead.")
 
 
 def validate_configs(algorithms: Sequence[Algorithm], tasks: Sequence[Task], overrides: Mapping[str, Any]) -> None:

@@ -21,9 +21,10 @@ from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.files.checkpoint import read_header
 from allocenv.agents.training.run_dir import find_checkpoint
 from allocenv.agents.training.validation import MeanMetrics
+from allocenv.agents.tuning.conditions import validate_same_search
 from allocenv.agents.tuning.journal import Journal
 from allocenv.agents.tuning.report import conclusion, read_trials
-from allocenv.agents.tuning.run import run_tuning, validate_same_search
+from allocenv.agents.tuning.run import run_tuning
 from allocenv.agents.tuning.trials import (
     COMPLETE,
     FAILED,
