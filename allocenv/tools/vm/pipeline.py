@@ -15,6 +15,7 @@ from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.tools.vm.output.export import validate_style
 from allocenv.tools.vm.output.files import PLAN_FILES
 from allocenv.tools.vm.plan.document import HOST_CAP, WAVE_CAP
+from allocenv.tools.vm.plan.methods import pin_for_style
 from allocenv.utils.display.plotting import prepare_drawing
 from allocenv.utils.errors import ArgumentError, UserError
 from allocenv.utils.options import repeated_option, validate_range
@@ -83,6 +84,7 @@ def plan_vm(
     snapshot = read_cluster(Path(input), format, allow, price_file, overcommit, drain)
     if export is not None:
         validate_style(export, snapshot.format)
+        snapshot = pin_for_style(snapshot, export)
     reading_seconds = clock.now() - start_time
 
     from allocenv.tools.vm.limits import Replanner, gain_of_other_models, limiting_option

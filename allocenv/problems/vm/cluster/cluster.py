@@ -74,6 +74,19 @@ class Group:
     id: str = ""
 
 
+# The two ways in which a pod of Kubernetes moves.
+EVICTION = "eviction"  # it ends, and its owner creates another
+LIVE_MIGRATION = "live migration"  # the KubeVirt virtual machine in it keeps running
+
+
+@dataclass(frozen=True)
+class Owner:
+    """The controller of a pod, such as a ReplicaSet or a virtual machine."""
+
+    name: str
+    method: str  # how its pods move: EVICTION or LIVE_MIGRATION
+
+
 @dataclass(frozen=True)
 class Waiting:
     """A VM that is not running on any machine yet, such as a pending Kubernetes pod."""
@@ -169,6 +182,7 @@ class Cluster:
     gpu_models: Mapping[str, str] = field(default_factory=dict, compare=False)  # machine id -> the model that VMs keep
     gangs: tuple[Gang, ...] = field(default=(), compare=False)
     pending_affinities: tuple[PlacementRule, ...] = field(default=(), compare=False)  # checked as waiting VMs start
+    owners: Mapping[str, Owner] = field(default_factory=dict, compare=False)  # by pod; `owner_of` has only their uids
     tightened: tuple[str, ...] = field(default=(), compare=False)  # rules that are stricter here than in reality
     tightened_vms: frozenset[str] = field(default=frozenset(), compare=False)  # the VMs that those rules confine
 

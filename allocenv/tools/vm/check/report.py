@@ -14,6 +14,7 @@ from allocenv.tools.vm.output.export import commands_file_name, export_commands,
 from allocenv.tools.vm.output.files import PLAN_FILES, read_plan, write_plan
 from allocenv.tools.vm.output.report import remarks, violation_lines
 from allocenv.tools.vm.plan.document import Plan
+from allocenv.tools.vm.plan.methods import pin_for_style
 from allocenv.tools.vm.search.scenarios import avoid_machines, request_room
 from allocenv.utils.display.console import written_lines
 from allocenv.utils.errors import ArgumentError, InputError
@@ -76,6 +77,7 @@ def check_vm(
     snapshot = _read_snapshot(document, Path(input), format, overcommit)
     if export is not None:
         validate_style(export, snapshot.format)
+        snapshot = pin_for_style(snapshot, export)
     _validate_same_cluster(document, snapshot)
 
     checks, remainder = check_plan(document, snapshot)

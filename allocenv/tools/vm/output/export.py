@@ -21,6 +21,7 @@ from pathlib import Path
 
 from allocenv.problems.vm.cluster.text import cells_text
 from allocenv.tools.vm.plan.document import Move, Plan
+from allocenv.tools.vm.plan.methods import METHODS
 from allocenv.utils.errors import UserError, one_line
 
 # The cluster autoscaler treats nodes with this taint prefix as about to become free, so it adds no new ones.
@@ -33,9 +34,6 @@ _UNTESTED = """\
 
 _KUBERNETES_NAME = re.compile(r"(\w[\w.-]*/)?\w[\w.-]*", re.ASCII)  # of a node, or NAMESPACE/POD
 
-# KubeVirt names the pod of a virtual machine after it: virt-launcher-<name>-<five characters>.
-_LAUNCHER_POD = re.compile(r"virt-launcher-(?P<name>.+)-[a-z0-9]{5}")
-
 # The readers name OpenStack servers "NAME (UUID)" and Proxmox guests "qemu/ID (NAME)".
 _SERVER_ID = re.compile(r".*\((?P<uuid>[0-9a-f-]{32,36})\)")
 _GUEST_ID = re.compile(r"(?P<guest>(qemu|lxc)/\d+) \(.*\)")
@@ -45,9 +43,12 @@ def export_commands(plan: Plan, style: str) -> str:
     """Return the plan as text in the given style, wave by wave.
 
     Raises:
-        UserError: the style is not one of `STYLES`, or does not match the plan's system or its names.
+        UserError: the style is not one of `STYLES`, or does not match the plan's system, its moves or its names.
     """
     validate_style(style, plan.format)
+    if plan.format == "kubernetes":
+        _validate_methods(plan, style)
+
     title = f"# {one_line(plan.objective)}: {plan.before:.4f} -> {plan.after:.4f} with {len(plan.moves)} moves"
     return "\n".join([title, *STYLES[style](plan)]) + "\n"
 
@@ -72,6 +73,16 @@ def commands_file_name(style: str) -> str:
 
 
 # --- Kubernetes ---
+
+
+def _validate_methods(plan: Plan, style: str) -> None:
+    """Raise UserError unless every move is known to be of the kind that the style makes."""
+    for move in plan.moves:
+        if move.method != METHODS[style]:
+            raise UserError(
+                f"--export {style}: expected moves by {METHODS[style]}, but the plan does not say so of "
+                f"{one_line(move.vm)}. `allocenv check vm --out FOLDER --export {style}` exports those that are."
+            )
 
 
 def _kubectl_lines(plan: Plan) -> Iterator[str]:
@@ -190,9 +201,7 @@ def _migration_job(move: Move, name: str) -> dict[str, object]:
 def _virtctl_lines(plan: Plan) -> Iterator[str]:
     def command(move: Move) -> str:
         namespace, _, pod = move.vm.rpartition("/")
-        launcher = _LAUNCHER_POD.fullmatch(pod)
-
-        name = launcher["name"] if launcher else pod
+        name = move.owner or pod  # a table lists the virtual machines themselves
 
         options = ["-n", namespace] if namespace else []
         options += ["--addedNodeSelector", f"kubernetes.io/hostname={move.to_pm}"]

@@ -29,7 +29,8 @@ The JSON document, version 1:
 
 A move has `order` (from 1), `wave` (from 1; moves of a wave may run at once), `vm`, `from` and `to` (each with `pm`
 and `cells`, the NUMA nodes or GPUs), `takes` (the VM's resources in millicores, MiB, milli-GPUs, others as counted),
-`gain` (decrease of the objective) and `reason`. The CSV contains only the moves.
+`gain` (decrease of the objective) and `reason`. The move of a Kubernetes pod may also have `method` (`eviction` or
+`live migration`) and `owner` (the name of its controller). The CSV contains only the moves.
 """
 
 import json
@@ -192,6 +193,8 @@ def _parse_move(entry: Field, order: int) -> Move:
         gain=_parse_objective_value(entry.require("gain")),
         reason=entry.text("reason", max_length=MAX_TEXT_LENGTH),
         wave=entry.require("wave").integer(1, INT_MAX),
+        method=entry.text("method"),
+        owner=entry.text("owner"),
     )
 
 

@@ -5,7 +5,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 import numpy as np
 
-from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.cluster.cluster import Cluster, Owner
 from allocenv.problems.vm.mutable_cluster import MutableCluster
 from allocenv.problems.vm.pending import is_placeholder, placeholder_mask
 from allocenv.problems.vm.reward.objective import CompiledObjective, Objective
@@ -93,6 +93,7 @@ def make_plan(
 
 
 def _to_move(cluster: Cluster, effect: MoveEffect, order: int, reason: str, wave: int) -> Move:
+    owner = cluster.owners.get(cluster.vm_ids[effect.vm], Owner(name="", method=""))
     return Move(
         order=order,
         vm=cluster.vm_ids[effect.vm],
@@ -104,6 +105,8 @@ def _to_move(cluster: Cluster, effect: MoveEffect, order: int, reason: str, wave
         gain=effect.gain,
         reason=reason,
         wave=wave,
+        method=owner.method,
+        owner=owner.name,
     )
 
 

@@ -33,6 +33,8 @@ class Move:
     gain: float  # decrease of the objective
     reason: str
     wave: int  # 1-based
+    method: str = ""  # for a pod of Kubernetes: `EVICTION` or `LIVE_MIGRATION`
+    owner: str = ""  # the name of such a pod's controller, which for a live migration is the virtual machine
 
 
 @dataclass(frozen=True)

@@ -30,6 +30,7 @@ def prepare_for_objective(snapshot: Cluster, objective: str) -> Cluster:
             preferences=snapshot.preferences,
             format=snapshot.format,
             owner_of=snapshot.owner_of,
+            owners=snapshot.owners,
             overcommit=snapshot.overcommit,
             disks=snapshot.disks,
             overloads=snapshot.overloads,

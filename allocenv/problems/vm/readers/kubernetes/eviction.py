@@ -1,7 +1,8 @@
 """Whether a pod may be evicted, and what that costs. Missing information is never taken to mean "no rule".
 
 Sources: kubernetes.io/docs/concepts/scheduling-eviction/api-eviction; the FAQ of the cluster autoscaler ("what types of
-pods can prevent it from removing a node"); karpenter.sh/docs/concepts/disruption.
+pods can prevent it from removing a node"); karpenter.sh/docs/concepts/disruption; KubeVirt's
+`pod-eviction-admitter.go`, which by default admits the eviction of a virtual machine, and so shuts it down.
 """
 
 import re
@@ -9,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from math import inf
 
+from allocenv.problems.vm.cluster.cluster import EVICTION, LIVE_MIGRATION, Owner
 from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.kubernetes import labels
 from allocenv.problems.vm.readers.kubernetes.budgets import Budgets
@@ -18,6 +20,7 @@ from allocenv.problems.vm.readers.kubernetes.objects import (
     Pod,
     annotations_of,
     controller_kinds,
+    controller_name,
     per_template,
     priority_of,
     taints_of,
@@ -96,6 +99,12 @@ def eviction_cost(pod: Pod) -> float:
     if deletion_cost.removeprefix("-").isdecimal() and len(deletion_cost) <= MAX_DELETION_COST_LENGTH:
         cost += int(deletion_cost) / DELETION_COST_SCALE
     return round(min(max(cost, 0.0), MAX_EVICTION_COST), 2)
+
+
+@per_template
+def owner_of(pod: Pod) -> Owner:
+    """Return the name of the pod's controller, and how the pod moves."""
+    return Owner(controller_name(pod), LIVE_MIGRATION if is_virtual_machine(pod) else EVICTION)
 
 
 def is_virtual_machine(pod: Pod) -> bool:

@@ -147,6 +147,12 @@ def controller_uid(pod: Pod) -> str:
     return controllers[0].text("uid") if controllers else ""
 
 
+def controller_name(pod: Pod) -> str:
+    """Return the name of the controller that would recreate the pod; empty if it is not known."""
+    controllers = _controllers(pod)
+    return controllers[0].text("name") if controllers else ""
+
+
 @per_template
 def workload_name(pod: Pod) -> str:
     """Return a readable name for the pod's controller, such as `ReplicaSet shop/web`; empty if it has none."""

@@ -20,6 +20,7 @@ from allocenv.problems.vm.readers.kubernetes.selectors import Requirement, selec
 UNKNOWN_VOLUME = "use volumes that the file does not show (add pvc,pv to the kubectl get)"
 NODE_DISK = "use a disk of their node"
 SHARED_VOLUME = "share a volume that only one node can mount"
+UNSHARED_DISK = "have a claim that is not ReadWriteMany, which rules out a live migration"
 
 _SINGLE_NODE_MODES = {"ReadWriteOnce", "ReadWriteOncePod"}
 
@@ -72,9 +73,12 @@ class Volumes:
         if any(_is_node_disk(volume) for volume in self.volumes_of(pod)):
             return NODE_DISK
 
+        if migrates_live:  # as in `checkVolumesForMigration` of KubeVirt's virt-handler
+            return "" if all("ReadWriteMany" in claim.access_modes for claim in claims) else UNSHARED_DISK
+
         for claim in claims:
             is_single_node = claim.access_modes and claim.access_modes <= _SINGLE_NODE_MODES
-            if claim.is_shared and is_single_node and not migrates_live:
+            if claim.is_shared and is_single_node:
                 return SHARED_VOLUME
         return ""
 
