@@ -163,9 +163,9 @@ def openstack(folder: Path, machines: list[Machine], guests: list[Guest]) -> Pat
             {"ID": guest.name, "Name": guest.name, "Status": "ACTIVE", "Flavor": guest.name, "Host": guest.host}
         )
 
-    lists["groups"] = [
-        {"ID": "x", "Policy": "anti-affinity", "Members": [guest.name for guest in guests if guest.app == "apart"]}
-    ]
+    # The client does not list a group's rules. Unless the user adds them, no placement is known to break the group.
+    members = [guest.name for guest in guests if guest.app == "apart"]
+    lists["groups"] = [{"ID": "x", "Policy": "anti-affinity", "Members": members, "Rules": {"max_server_per_host": 1}}]
     for name, rows in lists.items():
         write_json(folder / f"{name}.json", rows)
     return folder

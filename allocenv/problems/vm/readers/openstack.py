@@ -8,6 +8,9 @@ reader is conservative (and Nova checks each target again during the migration):
 - A host is only known to have a trait if one of its aggregates requires that trait.
 - A server is pinned if its flavor selects hosts or devices in any other way.
 - Usage that the listed servers do not account for becomes a pinned placeholder VM, so no host is emptied by mistake.
+- If the flavors of a host's servers add up to more than the host uses, a flavor's name may have been reused for another
+  size. Servers whose flavor is known only by name are then pinned there.
+- The list of server groups lacks their limit per host. It is taken to be the most members that share a host now.
 - Disabled hosts accept no servers, but may be emptied.
 - A server without a host is pending if its status is BUILD or ERROR. Nova does not retry servers in ERROR, so plans
   only make room for them with an explicit `--objective pending`.
@@ -17,7 +20,6 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain
-from os.path import isfile
 from pathlib import Path
 
 from allocenv.problems.vm.cluster.cluster import PM, VM, Cluster, Group, Waiting
@@ -34,6 +36,7 @@ from allocenv.problems.vm.readers.openstack_lists import (
     Properties,
     ServerGroup,
     column_text,
+    folder_of,
     parse_flavors,
     parse_hypervisors,
     parse_server_groups,
@@ -53,6 +56,7 @@ LIVE_STATUSES = ("ACTIVE", "PAUSED")  # statuses that allow live migration
 PENDING_STATUSES = ("BUILD", "ERROR")  # other servers without a host are deleted or shelved
 
 UNKNOWN_FLAVOR = "have a flavor that is not in flavors.json"
+REUSED_FLAVOR = "may differ from the flavor of that name now, since their host uses less (list them at version 2.46)"
 UNLISTED_SERVERS = "stand for servers that are not listed (--all-projects; old clients: --limit -1) or not yet resized"
 
 
@@ -65,9 +69,9 @@ def read_openstack(path: str | Path, overcommit: float | None = None, allow: Col
         allow: keys of `ALLOW_SWITCHES`, which unpin some servers.
 
     Raises:
-        InputError: a list is missing or has an invalid entry.
+        InputError: `path` is another file, or a list is missing or has an invalid entry.
     """
-    folder = Path(path).parent if isfile(path) else Path(path)
+    folder = folder_of(Path(path))
     lists = read_lists(folder)
     has_aggregates = AGGREGATES_FILE in lists
     flavors = parse_flavors(lists["flavors.json"], has_aggregates)
@@ -77,6 +81,7 @@ def read_openstack(path: str | Path, overcommit: float | None = None, allow: Col
     servers = _ServerInventory(hosts, service_hosts, flavors, server_groups, allow)
     for server in lists["servers.json"]:
         servers.add(server)
+    servers.drop_contradicted_sizes()
 
     host_millicores = {name: UNITS["cpu"] * host.vcpus for name, host in hosts.items()}
     vms = exclude_small_hosts(servers.running, host_millicores)
@@ -88,14 +93,14 @@ def read_openstack(path: str | Path, overcommit: float | None = None, allow: Col
     pms = _build_pms(folder, hosts, servers.allocated, placeholder_vms, overcommit)
     pms, overloads = raise_overloaded_capacity(pms, vms)
 
-    running_ids = {vm.id for vm in vms}
-    groups, affinities, preferences = _group_rules(server_groups, servers.vm_ids, running_ids, hosts)
+    host_of = {vm.id: vm.pm for vm in vms}
+    groups, affinities, preferences = _group_rules(server_groups, servers.vm_ids, host_of, hosts)
     cluster = build_with_waiting(str(folder), pms, vms, groups, {}, pending)
     return replace(
         cluster,
         overcommit=overcommit,
         preferences=tuple(preferences),
-        notes=tuple(_notes(servers, has_aggregates)),
+        notes=(*_notes(servers, has_aggregates), *_notes_on_limits(server_groups, groups)),
         disks=servers.local_disks,
         overloads=tuple(overloads),
         hard_rules=tuple(affinities),
@@ -121,6 +126,8 @@ class _ServerInventory:
         self._ignored_pin_reasons = ignored_pin_reasons(allow)
         self._affinity_members = {uuid for group in groups if group.policy == "affinity" for uuid in group.members}
         self._target_cache: dict[tuple[str, Properties, bool], frozenset[str]] = {}
+        self._has_flavor_ids = False
+        self._contradicting_hosts: set[str] = set()
 
         self.vm_ids: dict[str, str] = {}  # server UUID -> VM id
         self.running: list[VM] = []
@@ -142,6 +149,7 @@ class _ServerInventory:
             return
 
         flavor = self._flavors.get(column_text(server, "Flavor Name", "Flavor", "Flavor ID"))
+        self._has_flavor_ids |= bool(column_text(server, "Flavor ID"))
         uuid = server.name("ID")
         self.vm_ids[uuid] = f"{server.text('Name')} ({uuid})"
 
@@ -151,6 +159,21 @@ class _ServerInventory:
             self.unsized_vm_ids[self._service_hosts[hostname]].append(self.vm_ids[uuid])
         else:
             self._add_running(server, uuid, flavor, self._service_hosts[hostname])
+
+    def drop_contradicted_sizes(self) -> None:
+        """Forget the sizes on each host that uses less than its servers' flavors add up to, unless ids vouch for them."""
+        if self._has_flavor_ids:
+            return
+
+        for name, host in self._hosts.items():
+            if self.allocated[name]["cpu"] > host.vcpus_used or self.allocated[name]["memory"] > host.memory_used:
+                self._contradicting_hosts.add(name)
+                del self.allocated[name]
+
+        for vm in self.running:
+            if vm.pm in self._contradicting_hosts:
+                self.unsized_vm_ids[vm.pm].append(vm.id)
+        self.running = [vm for vm in self.running if vm.pm not in self._contradicting_hosts]
 
     def placeholder_vms(self, host_name: str) -> list[VM]:
         """Return pinned VMs for the usage that servers of known size do not explain; none if it is only memory."""
@@ -163,6 +186,8 @@ class _ServerInventory:
 
         # Individual sizes are unknown, so the first VM gets the whole demand and the others 1 MiB each.
         reason = UNKNOWN_FLAVOR if unsized_ids else UNLISTED_SERVERS
+        if host_name in self._contradicting_hosts:
+            reason = REUSED_FLAVOR
         demand = {"cpu": UNITS["cpu"] * vcpus, "memory": max(host.memory_used - allocation["memory"], 1)}
         vms = []
         for vm_id in unsized_ids or [f"others on {host_name}"]:
@@ -296,7 +321,7 @@ def _overcommit_ratio(folder: Path, host: Hypervisor, overcommit: float | None) 
 def _group_rules(
     server_groups: Sequence[ServerGroup],
     vm_ids: Mapping[str, str],
-    running_ids: Collection[str],
+    host_of: Mapping[str, str],
     hosts: Collection[str],
 ) -> tuple[list[Group], list[PlacementRule], list[PlacementRule]]:
     """Translate server groups to anti-affinity groups, affinity rules and preferences."""
@@ -308,9 +333,11 @@ def _group_rules(
     for group in server_groups:
         members = tuple(vm_ids[uuid] for uuid in group.members if uuid in vm_ids)
         if group.policy == "anti-affinity" and len(members) > 1:
-            groups.append(Group(members, limit=group.max_per_host, id=group.id))
+            n_per_host = Counter(host_of[vm_id] for vm_id in members if vm_id in host_of)
+            limit = group.max_per_host or max(n_per_host.values(), default=1)
+            groups.append(Group(members, limit=limit, id=group.id))
         elif group.policy == "affinity":
-            running_members = [vm_id for vm_id in members if vm_id in running_ids]
+            running_members = [vm_id for vm_id in members if vm_id in host_of]
             affinities.append(on_one_machine(f"affinity ({group.id})", running_members, hosts))
         elif group.policy.startswith("soft-") and len(members) > 1:
             preferences.append(_soft_group_rule(group, members, domains))
@@ -334,6 +361,20 @@ def _assumptions(hosts: Mapping[str, Hypervisor], overcommit: float | None) -> l
     if len({(host.zone, host.aggregate_properties) for host in hosts.values()}) > 1:
         assumptions.append("servers keep their zone and aggregates")
     return assumptions
+
+
+def _notes_on_limits(server_groups: Sequence[ServerGroup], groups: Sequence[Group]) -> list[Note]:
+    """Return a note on the anti-affinity groups that are assumed to allow several servers on a host."""
+    unlisted = {group.id for group in server_groups if group.max_per_host is None}
+    assumed = [f"{group.id}: {group.limit}" for group in groups if group.id in unlisted and group.limit > 1]
+    if not assumed:
+        return []
+
+    text = (
+        f"groups.json lacks the limits of anti-affinity groups, so the most members on one host count as allowed "
+        f'({short_list(assumed)}). To set a limit, add "Rules": {{"max_server_per_host": 1}} to the group.'
+    )
+    return [Note(text, Weight.SETTING)]
 
 
 def _notes(servers: _ServerInventory, has_aggregates: bool) -> list[Note]:

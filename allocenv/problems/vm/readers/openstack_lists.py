@@ -13,10 +13,11 @@ from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.parsing import read_json
 from allocenv.utils.errors import InputError
 
+# After version 2.87, hypervisors lack their usage. After 2.46, servers have only the name of their flavor, not its id.
 COMMANDS = {  # file name -> the command that writes it
     "hypervisors.json": "openstack --os-compute-api-version 2.87 hypervisor list --long -f json",
     "services.json": "openstack compute service list --service nova-compute -f json",
-    "servers.json": "openstack server list --all-projects --long -f json",
+    "servers.json": "openstack --os-compute-api-version 2.46 server list --all-projects --long -f json",
     "flavors.json": "openstack flavor list --all --long -f json",
     "groups.json": "openstack server group list --all-projects --long -f json",
     "aggregates.json": "openstack aggregate list --long -f json",
@@ -78,7 +79,16 @@ class ServerGroup(NamedTuple):
     id: str
     policy: str
     members: list[str]  # UUIDs
-    max_per_host: int  # for anti-affinity
+    max_per_host: int | None  # for anti-affinity; None if it is not listed
+
+
+def folder_of(path: Path) -> Path:
+    """Return the folder of the lists, given itself or one of them. Raises InputError for any other file."""
+    if not isfile(path):
+        return path
+    if path.name not in COMMANDS:
+        raise InputError(str(path), "file name", path.name, f"a folder, or one of {', '.join(COMMANDS)}")
+    return path.parent
 
 
 def read_lists(folder: Path) -> dict[str, list[Field]]:
@@ -171,8 +181,10 @@ def parse_server_groups(entries: Iterable[Field]) -> list[ServerGroup]:
         policies = _parse_list(policy_column)
         members = _parse_list(member_column)
 
-        limit = _parse_properties(entry, "Rules").get("max_server_per_host", 1)
-        max_per_host = Field(entry.source, ("Rules", "max_server_per_host"), limit, entry).integer(1, INT_MAX)
+        max_per_host = None
+        if entry.find("Rules"):  # only `server group show` prints them, so the user has added them
+            limit = _parse_properties(entry, "Rules").get("max_server_per_host", 1)
+            max_per_host = Field(entry.source, ("Rules", "max_server_per_host"), limit, entry).integer(1, INT_MAX)
 
         group_id = entry.as_text("ID")
         for policy in policies:

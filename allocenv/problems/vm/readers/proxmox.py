@@ -2,16 +2,18 @@
 
     pvesh get /cluster/resources --output-format json > cluster.json
     pvesh get /cluster/ha/rules --output-format json > rules.json           (same folder; only if HA manages guests)
+    pvesh get /cluster/ha/resources --output-format json > members.json     (likewise)
 
 Before Proxmox VE 9, which has groups instead of rules:
 
     pvesh get /cluster/ha/groups --output-format json > rules.json
-    pvesh get /cluster/ha/resources --output-format json > members.json
 
 Pass the first file, or a folder in which it is named resources.json.
 
 - Without the rules, HA-managed guests are pinned. With them, these guests go where HA would put them: to the available
-  nodes with the highest priority.
+  nodes with the highest priority. Without failback, HA leaves a guest on any node that its rule allows, so the
+  priorities are only a preference (`select_service_node` in pve-ha-manager).
+- Without the members, failback is not known. A guest then moves only to those nodes, but may stay where HA has left it.
 - ProxLB tags (`plb_ignore_...`, `plb_pin_NODE`, `plb_affinity_...`, `plb_anti_affinity_...`) are honoured.
 - Nodes in maintenance accept no guests, but may be emptied.
 """
@@ -58,6 +60,7 @@ class _HaRules:
     """The enabled rules of the high availability manager, which names guests as in `vm:100`."""
 
     nodes: dict[str, frozenset[str]] = field(default_factory=dict)  # guest -> where HA puts it; missing: anywhere
+    preferred_nodes: dict[str, frozenset[str]] = field(default_factory=dict)  # for guests without failback
     anti_affinities: dict[str, list[str]] = field(default_factory=dict)  # rule -> guests that may not share a node
     affinities: dict[str, list[str]] = field(default_factory=dict)  # rule -> guests that must share a node
 
@@ -85,10 +88,11 @@ def read_proxmox(
 
     active_nodes = {name for name, node in nodes.items() if _is_active(node)}
     available_nodes = active_nodes.difference(resolve_machine_names(drain, nodes))
-    ha_rules = _read_ha_rules(file.parent, available_nodes) if isfile(file.parent / RULES_FILE) else None
 
     all_guests = [guest for guest in _of_type(resources, *HA_PREFIXES) if guest.name("node") in nodes]
     guests = [guest for guest in all_guests if guest.as_text("status") != "stopped"]
+    ha_rules = _read_ha_rules(file.parent, guests, available_nodes) if isfile(file.parent / RULES_FILE) else None
+
     vms = []
     loads = {}
     for guest in guests:
@@ -101,7 +105,13 @@ def read_proxmox(
     hosts, placeholder_vms = _parse_nodes(nodes, guests)
     cluster = build_from_hosts(str(path), hosts, vms + placeholder_vms, groups, loads, overcommit, drain)
     notes = [*_offline_notes(resources, nodes), *_notes(resources, n_stopped=len(all_guests) - len(guests))]
-    return replace(cluster, notes=(*notes, *cluster.notes), hard_rules=tuple(hard_rules))
+    preferences = _node_preferences(guests, ha_rules or _HaRules())
+    return replace(
+        cluster,
+        notes=(*notes, *cluster.notes),
+        hard_rules=tuple(hard_rules),
+        preferences=(*cluster.preferences, *preferences),
+    )
 
 
 def _read_list(file: Path) -> list[Field]:
@@ -167,7 +177,7 @@ def _parse_nodes(nodes: Mapping[str, Field], guests: Sequence[Field]) -> tuple[l
     """Return the hosts, and pinned placeholder VMs for memory that neither guests nor the system account for."""
     guest_bytes = Counter[str]()
     for guest in guests:
-        guest_bytes[guest.name("node")] += guest.count("mem")
+        guest_bytes[guest.name("node")] += _bytes_on_node(guest)
 
     hosts = []
     placeholder_vms = []
@@ -198,6 +208,16 @@ def _parse_nodes(nodes: Mapping[str, Field], guests: Sequence[Field]) -> tuple[l
 
 def _vm_id(guest: Field) -> str:
     return f"{guest.name('id')} ({guest.as_text('name')})"
+
+
+def _bytes_on_node(guest: Field) -> int:
+    """Return the memory that a guest takes of its node; if that is not listed, the most that it can take.
+
+    With a balloon driver, a virtual machine's `mem` is only what it uses inside (`vmstatus` in qemu-server).
+    """
+    if guest.as_text("type") == "lxc":
+        return guest.count("mem")
+    return guest.count("memhost") or _memory_bytes(guest)  # listed from Proxmox VE 9 on
 
 
 def _ha_name(guest: Field) -> str:
@@ -274,6 +294,15 @@ def _placement_rules(
     return groups, hard_rules
 
 
+def _node_preferences(guests: Sequence[Field], ha_rules: _HaRules) -> list[PlacementRule]:
+    """Return a preference for each set of nodes that guests without failback would rather run on."""
+    vm_ids = defaultdict[frozenset[str], list[str]](list)
+    for guest in guests:
+        if _is_ha_managed(guest) and _ha_name(guest) in ha_rules.preferred_nodes:
+            vm_ids[ha_rules.preferred_nodes[_ha_name(guest)]].append(_vm_id(guest))
+    return [only_on("node priority (HA)", members, nodes) for nodes, members in vm_ids.items()]
+
+
 def _guest_groups(guests: Sequence[Field], ha_rules: _HaRules) -> tuple[dict[str, list[str]], dict[str, list[str]]]:
     """Return the VM ids under each anti-affinity rule, and under each affinity rule, from tags and from HA."""
     anti_affinities = defaultdict[str, list[str]](list)
@@ -295,22 +324,33 @@ def _guest_groups(guests: Sequence[Field], ha_rules: _HaRules) -> tuple[dict[str
 # --- High availability ---
 
 
-def _read_ha_rules(folder: Path, available_nodes: Set[str]) -> _HaRules:
-    """Read the HA rules or groups. HA moves guests back to their preferred nodes, so these are binding."""
+def _read_ha_rules(folder: Path, running_guests: Sequence[Field], available_nodes: Set[str]) -> _HaRules:
+    """Read the HA rules or groups. With failback, HA moves guests back to their preferred nodes, so these are binding."""
     entries = _read_list(folder / RULES_FILE)
     has_groups = any(entry.find("group") for entry in entries)
-    group_members = _read_group_members(folder / MEMBERS_FILE) if has_groups else {}
+    members = _read_members(folder / MEMBERS_FILE, is_required=has_groups)
+    failback_of = {member.name("sid"): member.as_text("failback") != "0" for member in members}
+    node_of = {_ha_name(guest): guest.name("node") for guest in running_guests}
 
     rules = _HaRules()
     for entry in entries:
         if entry.as_text("disable") == "1":
             continue
 
-        guests = _guests_of_rule(entry, group_members)
+        guests = _guests_of_rule(entry, members)
         if entry.as_text("type") in ("node-affinity", "group"):
-            nodes = _preferred_nodes(entry, available_nodes)
-            if nodes is not None:
-                rules.nodes.update(dict.fromkeys(guests, nodes))
+            priorities = _parse_priorities(entry.require("nodes"))
+            if "1" in (entry.as_text("strict"), entry.as_text("restricted")):
+                rules.nodes.update(dict.fromkeys(guests, frozenset(priorities) & available_nodes))
+
+            best_nodes = _best_nodes(priorities, available_nodes)
+            for guest in guests if best_nodes else ():
+                if entry.as_text("nofailback") == "1" or failback_of.get(guest) is False:
+                    rules.preferred_nodes[guest] = best_nodes
+                elif guest not in failback_of and node_of.get(guest) in rules.nodes.get(guest, available_nodes):
+                    rules.nodes[guest] = best_nodes | {node_of[guest]}  # with failback, HA would have moved it
+                else:
+                    rules.nodes[guest] = best_nodes
         elif entry.as_text("affinity") == "negative":
             rules.anti_affinities[entry.as_text("rule")] = guests
         else:
@@ -318,37 +358,30 @@ def _read_ha_rules(folder: Path, available_nodes: Set[str]) -> _HaRules:
     return rules
 
 
-def _guests_of_rule(entry: Field, group_members: dict[str, list[str]]) -> list[str]:
+def _guests_of_rule(entry: Field, members: Sequence[Field]) -> list[str]:
     """Return the HA names of the guests under a rule or group. Only rules list their guests themselves."""
     is_group = entry.find("group") is not None
     if is_group:
-        return group_members.get(entry.as_text("group"), [])
+        return [member.name("sid") for member in members if member.as_text("group") == entry.as_text("group")]
     return [name.strip() for name in entry.require("resources").text(max_length=INT_MAX).split(",")]
 
 
-def _read_group_members(file: Path) -> dict[str, list[str]]:
-    """Return the guests of each HA group."""
-    if not isfile(file):
+def _read_members(file: Path, is_required: bool) -> list[Field]:
+    """Return HA's own entries for its guests, which have their group or their failback setting."""
+    if isfile(file):
+        return _read_list(file)
+    if is_required:
         expected = (
             "the output of `pvesh get /cluster/ha/resources --output-format json`, with the members of the groups"
         )
         raise InputError(str(file), "file", "nothing", expected)
-
-    members = defaultdict[str, list[str]](list)
-    for entry in _read_list(file):
-        members[entry.as_text("group")].append(entry.name("sid"))
-    return members
+    return []
 
 
-def _preferred_nodes(rule: Field, available_nodes: Set[str]) -> frozenset[str] | None:
-    """Return the rule's highest-priority available nodes; None if any node will do."""
-    all_priorities = _parse_priorities(rule.require("nodes"))
+def _best_nodes(all_priorities: Mapping[str, int], available_nodes: Set[str]) -> frozenset[str]:
+    """Return the available nodes with the highest priority."""
     priorities = {node: priority for node, priority in all_priorities.items() if node in available_nodes}
-    if not priorities:
-        is_strict = "1" in (rule.as_text("strict"), rule.as_text("restricted"))
-        return frozenset() if is_strict else None
-
-    highest = max(priorities.values())
+    highest = max(priorities.values(), default=0)
     return frozenset(node for node, priority in priorities.items() if priority == highest)
 
 

@@ -97,6 +97,8 @@ def plan_json(plan: Plan) -> str:
     for move in document["moves"]:
         move["from"] = {"pm": move.pop("from_pm"), "cells": move.pop("from_cells")}
         move["to"] = {"pm": move.pop("to_pm"), "cells": move.pop("to_cells")}
+        if not move["method"]:
+            del move["method"], move["owner"]
     return json.dumps(with_checksum(document), indent=1) + "\n"
 
 

@@ -13,7 +13,7 @@ PLAN = Plan(
     curve=(0.5, 0.4, 0.3, 0.3),
     moves=(
         Move(1, "shop/web-1", "n1", (0,), "n2", (0,), {"cpu": 1500, "memory": 512, "pods": 1}, 0.1, "one", 1),
-        Move(2, "vms/virt-launcher-my-vm-x7k2p", "n1", (0,), "n3", (0,), {"cpu": 2000}, 0.1, "two", 2),
+        Move(2, "vms/virt-launcher-my-vm-x7k2p", "n1", (0,), "n3", (0,), {"cpu": 2000}, 0.1, "two", 2, owner="my-vm"),
         Move(3, "shop/web-2", "n2", (0,), "n2", (1,), {"cpu": 1000}, 0.0, "three", 2),
     ),
 )

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from msgspec import Raw
 
+from allocenv.problems.vm.cluster.cluster import INT_MAX
 from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.kubernetes.labels import GANG_FIELDS, INLINE_CLOUD_DISKS, KNOWN_ANNOTATIONS
 from allocenv.problems.vm.readers.kubernetes.objects import ObjectsByKind, Pod, Template, is_terminating, name_of
@@ -46,6 +47,7 @@ _METADATA = _schema(
     "uid",
     "generation",
     "deletionTimestamp",
+    "continue",  # a list's
     "labels",
     annotations=_schema(*KNOWN_ANNOTATIONS),
     ownerReferences=[_schema("kind", "name", "controller", "uid")],
@@ -70,14 +72,18 @@ _POD_SPEC = _schema(
 )
 _NODE_SPEC = _schema("taints", "unschedulable", "drivers")  # the last is a CSINode's
 _VOLUME_SPEC = _schema("accessModes", "csi", "hostPath", "local", "nodeAffinity", "storageClassName", "volumeName")
-_BUDGET_SPEC = _schema("selector")
+_BUDGET_SPEC = _schema("selector", "unhealthyPodEvictionPolicy")
 _GANG_SPEC = _schema("minMember", "minTaskMember", "subGroups", "schedulingPolicy", "podGroups")
 _STATUS = _schema(
     "allocatable",
+    "allocatedResources",
+    "currentHealthy",
+    "desiredHealthy",
     "disruptionsAllowed",
     "nominatedNodeName",
     "observedGeneration",
     "phase",
+    "resources",
     conditions=[_schema("type", "status", "reason")],
     containerStatuses=[_CONTAINER_STATUS],
     initContainerStatuses=[_CONTAINER_STATUS],
@@ -92,7 +98,7 @@ _OBJECT = _schema(
     spec=_POD_SPEC | _NODE_SPEC | _VOLUME_SPEC | _BUDGET_SPEC | _GANG_SPEC,
     status=_STATUS,
 )
-_LIST = _schema("kind", items=[Raw])
+_LIST = _schema("kind", metadata=_schema("continue"), items=[Raw])
 
 
 def load_objects(path: str | Path, content: str | bytes | None = None) -> tuple[ObjectsByKind, list[Pod]]:
@@ -102,7 +108,7 @@ def load_objects(path: str | Path, content: str | bytes | None = None) -> tuple[
         content: the file's content, if it has already been read.
 
     Raises:
-        InputError: a file that is not valid JSON, or a field of the wrong type.
+        InputError: a file that is not valid JSON, a page of a list, or a field of the wrong type.
     """
     documents: Iterable[Field]
     if content is None and isdir(path):
@@ -171,6 +177,12 @@ def _as_object_list(content: object, kind: str) -> dict[str, object]:
 
 def _items_of(document: Field) -> Iterator[tuple[str, Field]]:
     """Yield (kind, object) for each item of a list, including nested lists."""
+    if document.text("metadata", "continue", max_length=INT_MAX):
+        raise InputError.saying(
+            document.source,
+            "this is only one page of a list (it has metadata.continue). Export it with `kubectl get`, which joins them",
+        )
+
     default_kind = document.text("kind").removesuffix("List")
     for item in parse_elements(document.require("items"), _OBJECT):
         kind = item.text("kind") or default_kind
@@ -207,7 +219,8 @@ def _erase_identity(item: Field, name: str, node: str) -> None:
     for key in ("name", "uid", "deletionTimestamp"):
         metadata[key] = None
     spec["nodeName"] = None
-    status["phase"] = None
+    if not node or status.get("phase") != "Pending":  # budgets do not guard a pod that is still starting
+        status["phase"] = None
 
     for volume in _raw_volumes(spec.get("volumes")):
         if _has_only_name(volume):  # token and config volumes have random names

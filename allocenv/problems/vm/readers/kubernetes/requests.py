@@ -11,6 +11,8 @@ from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.kubernetes.objects import Pod, is_sidecar, per_template
 from allocenv.problems.vm.readers.kubernetes.quantities import parse_resources
 
+WHOLE_POD = "(pod)"  # in place of a container's name
+
 
 class PodRequests(NamedTuple):
     """What a pod takes now, and what it would take after a move. They differ while it is resized in place."""
@@ -36,16 +38,16 @@ def _total_requests(pod: Pod, allocations: Mapping[str, Counter[str]]) -> Counte
 
     Init containers run one after the other, beside the sidecars started before them. Then all containers and
     sidecars run together. Pod-level requests, if given, replace the sum for cpu, memory and huge pages.
-    Source: Kubernetes documentation, "Sidecar containers", resources.
+    Source: Kubernetes documentation, "Sidecar containers", and `PodRequests` in k8s.io/component-helpers.
 
     Args:
-        allocations: what the node has allocated to each container; empty for a pod that has yet to start.
+        allocations: what the node has allocated to each container and to the `WHOLE_POD`; empty before it starts.
     """
     resize_refused = bool(allocations) and _is_resize_infeasible(pod)
 
-    def requests_while_running(container: Field) -> Counter[str]:
-        spec_requests = parse_resources(container, "resources", "requests")
-        granted_requests = allocations.get(container.text("name"))
+    def requests_while_running(spec: Field, name: str) -> Counter[str]:
+        spec_requests = parse_resources(spec, "resources", "requests")
+        granted_requests = allocations.get(name)
         if granted_requests is None:
             return spec_requests
         return granted_requests if resize_refused else spec_requests | granted_requests
@@ -54,32 +56,34 @@ def _total_requests(pod: Pod, allocations: Mapping[str, Counter[str]]) -> Counte
     startup_peak = Counter[str]()
     for container in pod.spec.elements("initContainers"):
         if is_sidecar(container):
-            sidecars += requests_while_running(container)
+            sidecars += requests_while_running(container, container.text("name"))
             startup_peak |= sidecars
         else:
             startup_peak |= sidecars + parse_resources(container, "resources", "requests")
 
     total = Counter(sidecars)
     for container in pod.spec.require("containers").elements():
-        total.update(requests_while_running(container))
+        total.update(requests_while_running(container, container.text("name")))
     total |= startup_peak
 
-    for resource, amount in parse_resources(pod.spec, "resources", "requests").items():
-        if resource in ("cpu", "memory") or resource.startswith("hugepages-"):
-            total[resource] = amount
+    if parse_resources(pod.spec, "resources", "requests"):
+        for resource, amount in requests_while_running(pod.spec, WHOLE_POD).items():
+            if resource in ("cpu", "memory") or resource.startswith("hugepages-"):
+                total[resource] = amount
     return total + parse_resources(pod.spec, "overhead")
 
 
 def _allocated_resources(pod: Pod) -> dict[str, Counter[str]]:
-    """Return the resources that the node has allocated to each container, by its name."""
-    statuses = pod.item.elements("status", "containerStatuses") + pod.item.elements("status", "initContainerStatuses")
+    """Return the resources that the node has allocated to each container, by its name, and to the `WHOLE_POD`."""
+    containers = pod.item.elements("status", "containerStatuses") + pod.item.elements("status", "initContainerStatuses")
+    statuses = {status.name("name"): status for status in containers if status.find("resources")}
+    if pod.item.find("status", "resources"):
+        statuses[WHOLE_POD] = pod.item.require("status")
 
-    allocations = {}
-    for status in statuses:
-        if status.find("resources"):
-            in_effect = parse_resources(status, "resources", "requests")
-            allocations[status.name("name")] = in_effect | parse_resources(status, "allocatedResources")
-    return allocations
+    return {
+        name: parse_resources(status, "resources", "requests") | parse_resources(status, "allocatedResources")
+        for name, status in statuses.items()
+    }
 
 
 def _is_resize_infeasible(pod: Pod) -> bool:
