@@ -7,7 +7,7 @@ from pathlib import Path
 
 from rich.console import Console
 
-from allocenv.tools.voting.vote import VoteResult
+from allocenv.tools.voting.vote import SamplingError, VoteResult
 from allocenv.utils.display.console import progress_bar, report_console
 from allocenv.utils.files.io import write_atomically
 from allocenv.utils.files.ownership import OutputFiles
@@ -19,7 +19,7 @@ VOTE_FILES = OutputFiles(ANSWERS_FILE, '"votes"')
 
 
 def run_vote(start: Callable[..., VoteResult], budget: int, out: Path) -> VoteResult:
-    """Run a vote with a progress bar, and write its answers.
+    """Run a vote with a progress bar, and write its answers, also if it ends early with some samples.
 
     Args:
         start: `vote`, with all arguments but `tokens`, `log` and `on_progress`.
@@ -31,12 +31,21 @@ def run_vote(start: Callable[..., VoteResult], budget: int, out: Path) -> VoteRe
     with warnings.catch_warnings(), progress_bar(console) as show_progress:
         warnings.simplefilter("always", UserWarning)
         warnings.showwarning = lambda message, *_, **__: console.print(f"Warning: {message}", soft_wrap=True)
-        result = start(tokens=budget, log=out / LOG_FILE, on_progress=show_progress)
+        try:
+            result = start(tokens=budget, log=out / LOG_FILE, on_progress=show_progress)
+        except SamplingError as error:
+            if any(error.result.samples):
+                _write_answers(error.result, budget, out, console)
+            raise
 
+    _write_answers(result, budget, out, console)
+    return result
+
+
+def _write_answers(result: VoteResult, budget: int, out: Path, console: Console) -> None:
     write_atomically(out / ANSWERS_FILE, "".join(json.dumps(row) + "\n" for row in _answer_rows(result)))
     _print_summary(result, budget, console)
     console.print(f"Written: {out / ANSWERS_FILE}, {out / LOG_FILE}", soft_wrap=True)
-    return result
 
 
 def _answer_rows(result: VoteResult) -> Sequence[dict[str, object]]:

@@ -48,8 +48,8 @@ class Sample(NamedTuple):
 Sampler: TypeAlias = Callable[[str, int], Sample | tuple[object, int]]
 
 
-class SamplingError(ConnectionError):
-    """The model fails again and again, so the run has ended early. Its log is intact."""
+class OverloadError(ConnectionError):
+    """The model has failed a request because it has too many at once."""
 
 
 def as_questions(questions: Sequence[str | Question]) -> list[Question]:
@@ -74,11 +74,11 @@ def as_questions(questions: Sequence[str | Question]) -> list[Question]:
 
 
 def sample_with_retries(sampler: Sampler, text: str, max_tokens: int, retries: int) -> object:
-    """Call the sampler, and retry after any error but a ValueError or a TypeError, which would only recur."""
+    """Call the sampler, and retry after any error but a ValueError, a TypeError or an overload, which would recur."""
     for attempt in range(retries):
         try:
             return sampler(text, max_tokens)
-        except (ValueError, TypeError):
+        except (ValueError, TypeError, OverloadError):
             raise
         except Exception:
             time.sleep(FIRST_RETRY_SECONDS * 2**attempt)

@@ -4,14 +4,15 @@ import json
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from http import HTTPStatus
+from typing import Any
 from urllib.parse import urlsplit
 
 import openai
-from openai.types.chat import ChatCompletion, ChatCompletionMessage, ChatCompletionMessageParam
+from openai.types.chat import ChatCompletionMessageParam
 
 from allocenv.tools.voting.answers import extract_answer
-from allocenv.tools.voting.sampling import Sample
+from allocenv.tools.voting.responses import CONTEXT_IS_FULL, Outcome, Response, classify
+from allocenv.tools.voting.sampling import OverloadError, Sample
 from allocenv.utils.errors import UserError
 
 NO_KEY = "none"  # the client insists on a key, even for servers that have none
@@ -23,12 +24,7 @@ OLD_LIMIT_FIELD = "max_tokens"
 NEW_LIMIT_FIELD = "max_completion_tokens"
 OPENAI_HOSTS = ("api.openai.com", ".openai.azure.com")
 
-#: The fields into which the reasoning parsers of vLLM, SGLang and others move text.
-REASONING_FIELDS = ("reasoning_content", "reasoning")
-#: The reasons for which a server ends a response before the model has.
-CUT_REASONS = ("length", "max_tokens", "content_filter", "abort")
-#: These statuses concern one request. Any other error would probably occur for the next question too.
-REJECTED_STATUSES = (HTTPStatus.BAD_REQUEST, HTTPStatus.REQUEST_ENTITY_TOO_LARGE, HTTPStatus.UNPROCESSABLE_ENTITY)
+_ERRORS = {Outcome.OVERLOADED: OverloadError, Outcome.REJECTED: UserError, Outcome.FAILED: ConnectionError}
 
 
 @dataclass(frozen=True)
@@ -63,7 +59,13 @@ class ServerSampler:
     def __init__(self, url: str, api_key: str, settings: ChatSettings, timeout: float, retries: int) -> None:
         self.settings = settings
         self._api_key = api_key
-        self._client = openai.OpenAI(base_url=url, api_key=api_key or NO_KEY, timeout=timeout, max_retries=retries)
+        self._client = openai.OpenAI(
+            base_url=url,
+            api_key=api_key or NO_KEY,
+            timeout=timeout,
+            max_retries=retries,
+            http_client=openai.DefaultHttpxClient(event_hooks={"response": [_skip_retries_of_full_context]}),
+        )
 
         self._host = urlsplit(url).hostname or ""
         self._limit_field = NEW_LIMIT_FIELD if self._host.endswith(OPENAI_HOSTS) else OLD_LIMIT_FIELD
@@ -73,70 +75,58 @@ class ServerSampler:
 
         Raises:
             UserError: the server has rejected this request.
+            OverloadError: the server has too many requests.
             ConnectionError: the server has failed every attempt, or its response is not a usable chat completion.
         """
-        completion = self._request_in_dialect(text, max_tokens)
+        response = self._request_in_dialect(text, max_tokens)
+        if response.outcome in _ERRORS:
+            raise _ERRORS[response.outcome](self._hide_key(f"{self._host} {response.text}"))
 
-        # The client does not validate responses.
-        tokens = getattr(getattr(completion, "usage", None), "completion_tokens", None)
-        if not isinstance(tokens, int) or not completion.choices or completion.choices[0].message is None:
-            raise ConnectionError(f"{self._host} sent no chat completion with `usage.completion_tokens`")
-
-        choice = completion.choices[0]
-        response = self._hide_key(_text_of(choice.message))
-        answer = extract_answer(response, self.settings.answer_pattern)
-
-        # Some gateways report `stop` for every response, and some have a lower token limit of their own.
-        is_still_thinking = response.rfind("<think>") > response.rfind("</think>")
-        is_cut = choice.finish_reason in CUT_REASONS or tokens >= max_tokens or is_still_thinking
-        return Sample(answer, tokens, response, cut=is_cut)
+        sample_text = self._hide_key(response.text)
+        answer = extract_answer(sample_text, self.settings.answer_pattern)
+        return Sample(answer, response.tokens, sample_text, cut=response.outcome is Outcome.CUT_OFF)
 
     def close(self) -> None:
         """Close the connections."""
         self._client.close()
 
-    def _request_in_dialect(self, text: str, max_tokens: int) -> ChatCompletion:
+    def _request_in_dialect(self, text: str, max_tokens: int) -> Response:
         """Send a request. If the server objects to the name of the token limit, use the other name from now on."""
         limit_field = self._limit_field
-        try:
-            return self._request(text, {limit_field: max_tokens})
-        except UserError as error:
-            if NEW_LIMIT_FIELD not in str(error):  # a server that does not know this name might ignore the limit
-                raise
+        response = self._request(text, limit_field, max_tokens)
+        if response.outcome is not Outcome.REJECTED or NEW_LIMIT_FIELD not in response.text:
+            return response  # a server that does not know the other name might ignore the limit
 
         other_field = NEW_LIMIT_FIELD if limit_field == OLD_LIMIT_FIELD else OLD_LIMIT_FIELD
-        completion = self._request(text, {other_field: max_tokens})
-        self._limit_field = other_field
-        return completion
+        response = self._request(text, other_field, max_tokens)
+        if response.outcome not in _ERRORS:
+            self._limit_field = other_field
+        return response
 
-    def _request(self, text: str, token_limit: Mapping[str, int]) -> ChatCompletion:
+    def _request(self, text: str, limit_field: str, max_tokens: int) -> Response:
         settings = self.settings
         messages: list[ChatCompletionMessageParam] = [{"role": "user", "content": text}]
         if settings.system_prompt is not None:
             messages.insert(0, {"role": "system", "content": settings.system_prompt})
 
-        body = {**settings.extra_body, **token_limit}
+        body = {**settings.extra_body, limit_field: max_tokens}
         if settings.temperature is not None:
             body["temperature"] = settings.temperature
 
-        # The original errors are not chained, because a traceback would show their messages with the key.
         try:
-            return self._client.chat.completions.create(model=settings.model, messages=messages, extra_body=body)
+            completion = self._client.chat.completions.create(model=settings.model, messages=messages, extra_body=body)
         except openai.APIStatusError as error:
-            error_class = UserError if error.status_code in REJECTED_STATUSES else ConnectionError
-            raise error_class(self._hide_key(f"{self._host} answered {error.status_code}: {error.body}")) from None
+            return classify(error, max_tokens)
         except (openai.OpenAIError, json.JSONDecodeError) as error:
+            # It is not chained, because a traceback would show its message with the key.
             raise ConnectionError(self._hide_key(f"{self._host}: {error}")) from None
+        return classify(completion, max_tokens)
 
     def _hide_key(self, text: str) -> str:
         return text.replace(self._api_key, HIDDEN_KEY) if len(self._api_key) >= MIN_SECRET_LENGTH else text
 
 
-def _text_of(message: ChatCompletionMessage) -> str:
-    """Return a message's content, or its reasoning if the server has taken the whole response for that."""
-    content: object = message.content
-    if isinstance(content, list):  # parts, as in requests
-        content = "".join(str(part.get("text", "")) for part in content if isinstance(part, dict))
-
-    candidates = [content, *(getattr(message, name, None) for name in REASONING_FIELDS)]
-    return next((text for text in candidates if isinstance(text, str) and text.strip()), "")
+def _skip_retries_of_full_context(response: Any) -> None:
+    """Keep the client from repeating a request that, at the same concurrency, would generate its tokens in vain again."""
+    if response.is_server_error and CONTEXT_IS_FULL.encode() in response.read():
+        response.headers["x-should-retry"] = "false"

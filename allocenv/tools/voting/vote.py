@@ -19,7 +19,6 @@ from allocenv.tools.voting.sampling import (
     Question,
     Sample,
     Sampler,
-    SamplingError,
     as_questions,
     as_sample,
     sample_with_retries,
@@ -58,6 +57,16 @@ class VoteResult(NamedTuple):
     tokens: int
     failures: dict[str, str]
     correct: list[bool | None]
+
+
+class SamplingError(ConnectionError):
+    """The model fails again and again, so the run has ended early. Its log is intact.
+
+    Attributes:
+        result: the answers from the samples so far.
+    """
+
+    result: VoteResult
 
 
 def vote(
@@ -105,6 +114,7 @@ def vote(
     Raises:
         UserError: an argument is invalid, or the log is damaged, in use, or belongs to another run.
         ConnectionError: three requests in a row have failed despite their retries, or all questions have failed.
+            Its attribute `result` holds the answers from the samples so far.
     """
     question_list = as_questions(questions)
     limits = _checked_limits(tokens, max_tokens, concurrency)
@@ -141,20 +151,23 @@ def vote(
         if sample_log is not None:
             reporter.warn(_resume(ballot, sample_log, comparer))
 
-        try:
-            scheduler.run(reporter.on_sample)
-        except SamplingError as error:
-            remedy = "" if log is None else f" Run again to resume from {log}."
-            raise SamplingError(f"{error}.{remedy}") from error.__cause__
-
+        scheduler.run(reporter.on_sample)
         answers = [ballot.answer(question) for question in range(len(question_list))]
         correct = [_is_correct(*pair, comparer) for pair in zip(question_list, answers, strict=True)]
 
     failures = {question_list[question].id: describe(error) for question, error in scheduler.failures.items()}
-    reporter.warn(_request_warnings(failures, scheduler.n_overlong))
+    result = VoteResult(answers, ballot.samples, question_list, ballot.spent, failures, correct)
+    if scheduler.has_given_up:
+        last_error = list(scheduler.failures.values())[-1]
+        remedy = "" if log is None else f" Run again to resume from {log}."
+        error = SamplingError(f"{len(failures)} requests failed: {describe(last_error)}.{remedy}")
+        error.result = result
+        raise error from last_error
+
+    reporter.warn(_request_warnings(failures, scheduler))
     reporter.warn([*identical_samples_warning(ballot), *missing_answer_warnings(ballot)])
     reporter.warn(comparison_warnings(comparer))
-    return VoteResult(answers, ballot.samples, question_list, ballot.spent, failures, correct)
+    return result
 
 
 def _in_known_spelling(sample: Sample, earlier_samples: Sequence[Sample], comparer: AnswerComparer) -> Sample:
@@ -236,13 +249,18 @@ def _resume(ballot: Ballot, sample_log: SampleLog, comparer: AnswerComparer) -> 
     return [f"{sample_log.path} also has samples of {len(logged_samples)} other questions. Their tokens do not count."]
 
 
-def _request_warnings(failures: dict[str, str], n_overlong: int) -> list[str]:
+def _request_warnings(failures: dict[str, str], scheduler: Scheduler) -> list[str]:
     messages = []
     if failures:
         question_id, reason = next(iter(failures.items()))
         messages.append(one_line(f"Requests failed for {len(failures)} question(s), such as {question_id}: {reason}."))
-    if n_overlong:
+    if scheduler.n_overloads:
         messages.append(
-            f"{n_overlong} sample(s) exceeded the token limit of their request, so the budget may not hold."
+            f"The server was overloaded, so the concurrency was lowered to {scheduler.concurrency}. Start with that "
+            f"next time: {scheduler.n_overloads} request(s) failed, and it did not report their tokens."
+        )
+    if scheduler.n_overlong:
+        messages.append(
+            f"{scheduler.n_overlong} sample(s) exceeded the token limit of their request, so the budget may not hold."
         )
     return messages
