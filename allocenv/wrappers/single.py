@@ -40,8 +40,9 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
       int8 [N * V]; its observation then has the keys of `TwoStepEnv`.
     - `item_rewards`, with `graph`: float32 [S + 1], each slot's part of the reward, and then the rest.
 
-    `reset(seed=s)` starts the same episode as row 0 of any `Batch` with seed s. `copy.deepcopy` and `pickle` give
-    an independent environment that continues from the same state.
+    `reset(seed=s)` starts the same episode as row 0 of any `Batch` with seed s. Instances are drawn from
+    `np_random`, which may also be assigned. `copy.deepcopy` and `pickle` give an independent environment that continues
+    from the same state.
 
     Args:
         problem: a name such as `vm`, `module:Class`, or a `Problem`.
@@ -71,7 +72,6 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
         sizes = self.problem.sizes
         self._label = ObjectiveLabel.of(self.problem)
         self._has_one_slot = sizes.slots == 1
-        self._is_seeded = False
         self._is_reset = False
         self._has_ended = False
         self._illegal_actions = IllegalActionCounter()
@@ -86,9 +86,7 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
         super().reset(seed=None if seed is None else validate_seed(seed))
         instance = instance_option(options or {})
 
-        if seed is not None or not self._is_seeded:
-            self.batch.seed(self.np_random_seed)
-            self._is_seeded = True
+        self.batch.rngs[0] = self.np_random  # NumPy gives a seed s the stream of [s, 0], which is a batch's row 0
         self._start_episode(instance)
         self._is_reset = True
         self._has_ended = False
@@ -275,9 +273,18 @@ def make(
     Raises:
         UserError: the problem or render mode is unknown, a parameter is invalid, or there is no graph to add.
     """
+    if "autoreset_mode" in params:  # from the spec of a vector environment
+        raise UserError(
+            "autoreset_mode: a single environment has none. Give it to the vector environment, in vector_kwargs."
+        )
+
     problem = as_problem(problem, params)
     env_class = TwoStepEnv if is_two_step(problem, two_step) else AllocEnv
     return env_class(problem, render_mode, graph=graph)
+
+
+# `gym.make` reads the render modes from its entry point, and adds a mode `MODE_list` for each.
+make.metadata = AllocEnv.metadata  # type: ignore[attr-defined]
 
 
 def instance_option(options: dict[str, Any]) -> Instance | None:

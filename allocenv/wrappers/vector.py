@@ -1,6 +1,7 @@
 """Gymnasium vector environments, backed by a single `Batch` and stepped without a Python loop over its rows."""
 
 from collections.abc import Sequence
+from numbers import Integral
 from typing import Any
 
 import numpy as np
@@ -35,6 +36,7 @@ from allocenv.wrappers.spaces import action_space, n_choices, observation_space,
 from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
 
 ILLEGAL_INDEX = -1  # never a valid slot or placement
+ASSIGNED_GENERATOR = -1  # Gymnasium's `np_random_seed` after an assignment to `np_random`
 
 
 class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
@@ -54,6 +56,7 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
         render_mode: `ansi`, `rgb_array` or None.
         graph: whether to add one `Graph` of B rows as `obs["graph"]`. `infos["item_rewards"]`, [B, S + 1], then holds
             the parts of the rewards that the same call returns, in every autoreset mode.
+        max_episode_steps: the number of calls of `step` after which an episode is truncated, as by `TimeLimit`.
         params: the problem's parameters, if it is given by name.
     """
 
@@ -66,16 +69,20 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
         render_mode: str | None = None,
         *,
         graph: bool = False,
+        max_episode_steps: int | None = None,
         **params: Any,
     ) -> None:
         super().__init__()
         validate_render_mode(render_mode, VECTOR_RENDER_MODES)
+        if max_episode_steps is not None and not (isinstance(max_episode_steps, Integral) and max_episode_steps > 0):
+            raise UserError(f"Expected max_episode_steps None or a positive integer, got {max_episode_steps!r}.")
 
         self.problem = as_problem(problem, params)
         self.batch = Batch(self.problem, num_envs, threads=threads)
         self.num_envs = num_envs
         self.autoreset_mode = AutoresetMode(autoreset_mode)
         self.render_mode = render_mode
+        self.max_episode_steps = max_episode_steps
         self.metadata = {
             "render_modes": VECTOR_RENDER_MODES,
             "render_fps": RENDER_FPS,
@@ -84,7 +91,12 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
         if type(self) in (AllocVectorEnv, TwoStepVectorEnv):  # `make_vec` would not give a user's subclass
             two_step = type(self) is TwoStepVectorEnv
             self.spec = env_spec(self.problem, two_step=two_step, graph=graph, render_mode=render_mode)
-            self.spec.kwargs.update(num_envs=num_envs, autoreset_mode=self.autoreset_mode.value, threads=threads)
+            self.spec.max_episode_steps = max_episode_steps
+
+            # In the modes `sync` and `async`, Gymnasium passes all but `num_envs` on to single environments.
+            self.spec.kwargs["num_envs"] = num_envs
+            if self.autoreset_mode != AutoresetMode.NEXT_STEP:
+                self.spec.kwargs["autoreset_mode"] = self.autoreset_mode.value
 
         self._graphs = GraphObserver(self.batch) if graph else None
         array_space, self.single_action_space = self._single_spaces()
@@ -94,6 +106,7 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
 
         self._needs_reset = np.zeros(num_envs, np.bool_)
         self._was_reset = np.zeros(num_envs, np.bool_)
+        self._elapsed_steps = np.zeros(num_envs, np.int64)
         self._is_seeded = False
         self._illegal_actions = IllegalActionCounter()
 
@@ -116,7 +129,11 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
 
         obs = self._with_graph(self._observe())
         no_rows = np.zeros(self.num_envs, np.bool_)
-        return obs, self._infos(obs, illegal=no_rows) | self._item_reward_infos(has_decided=no_rows)
+        infos = self._infos(obs, illegal=no_rows) | self._item_reward_infos(has_decided=no_rows)
+        for key in infos:
+            if key.startswith("_"):  # only the rows that were reset have an info
+                infos[key] = np.isin(np.arange(self.num_envs), rows)
+        return obs, infos
 
     def step(self, actions: ArrayLike) -> tuple[ObsDict, Array, BoolArray, BoolArray, Info]:
         """Apply one action per row. Return the observations, rewards, `terminated`, `truncated` and `infos`."""
@@ -128,6 +145,9 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
         # The batch overwrites its outcome in the next step, so the caller gets a copy.
         outcome = Outcome._make(array.copy() for array in self._apply(actions, reset_rows))
         item_reward_infos = self._item_reward_infos(self._has_decided() & ~self._needs_reset)
+        if self.max_episode_steps is not None:
+            self._elapsed_steps += 1
+            outcome.truncated[self._elapsed_steps >= self.max_episode_steps] = True
         if reset_rows:
             self._start_episodes(reset_rows)
             for array in outcome:
@@ -178,13 +198,19 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
         return rows
 
     def _seed_rows(self, seed: Seeds, rows: list[int]) -> None:
-        """Reseed the given rows. The first reset seeds all rows, even without a seed."""
+        """Reseed the given rows. The first reset seeds all rows, even without a seed.
+
+        If the user has assigned `np_random`, it seeds the rows that are given no seed.
+        """
         new_rngs = row_generators(seed, self.num_envs)
         super().reset(seed=batch_seed(seed))
 
-        if not self._is_seeded:
+        if self.np_random_seed == ASSIGNED_GENERATOR:
+            drawn_rngs = row_generators(int(self.np_random.integers(2**63)), self.num_envs)
+            new_rngs = [given or drawn for given, drawn in zip(new_rngs, drawn_rngs, strict=True)]
+        elif not self._is_seeded:
             self.batch.seed(self.np_random_seed or 0)
-            self._is_seeded = True
+        self._is_seeded = True
 
         for row in rows:
             rng = new_rngs[row]
@@ -243,6 +269,7 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
         return observation_space(self.problem.sizes), action_space(self.problem.sizes)
 
     def _start_episodes(self, rows: list[int], instances: Sequence[Instance] | None = None) -> None:
+        self._elapsed_steps[rows] = 0
         if self._graphs:
             self._graphs.discard()
 
@@ -295,7 +322,9 @@ class TwoStepVectorEnv(AllocVectorEnv):
         self.two_step.clear_choices(rows)
 
     def _apply(self, actions: ArrayLike, ignored_rows: list[int]) -> Outcome:
-        # The ignored rows have ended, so they only choose a slot, which their restart discards.
+        # The ignored rows only choose a slot, which their restart discards.
+        if ignored_rows:
+            self.two_step.clear_choices(ignored_rows)  # a time limit may have ended them within a decision
         return self.two_step.step(actions)
 
     def _observe(self) -> ObsDict:
@@ -314,6 +343,7 @@ def make_vec(
     *,
     two_step: bool | None = None,
     graph: bool = False,
+    max_episode_steps: int | None = None,
     **params: Any,
 ) -> AllocVectorEnv:
     """Create a native Gymnasium vector environment. It has the spaces of `make`, with a leading axis of `num_envs`.
@@ -327,8 +357,12 @@ def make_vec(
         render_mode: `ansi`, `rgb_array` or None.
         two_step: whether slot and placement are chosen in two steps, which is the default; see `make`.
         graph: whether to add one `Graph` of B rows as `obs["graph"]`, and `infos["item_rewards"]`, [B, S + 1].
+        max_episode_steps: the number of calls of `step` after which an episode is truncated, as by Gymnasium's
+            `TimeLimit`. A decision in two steps counts twice.
         params: the problem's parameters, if it is given by name; `allocenv list PROBLEM --details` shows them.
     """
     problem = as_problem(problem, params)
     env_class = TwoStepVectorEnv if is_two_step(problem, two_step) else AllocVectorEnv
-    return env_class(problem, num_envs, autoreset_mode, threads, render_mode, graph=graph)
+    return env_class(
+        problem, num_envs, autoreset_mode, threads, render_mode, graph=graph, max_episode_steps=max_episode_steps
+    )
