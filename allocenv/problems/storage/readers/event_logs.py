@@ -53,10 +53,13 @@ _BLKPARSE_PREFIX = (
     rb"\s+([QDCA])"  # action
     rb"\s+((?!\w*D)\w*[RW]\w*)\s+"  # the flags of a read or a write, but not of a discard
 )
+# These endings are no requests (`process_default` in blkparse_fmt.c). A command to the disk, such as a SMART query, has
+# `bytes [process]` or `bytes (command) [process]`. A flush has `[process]`, or with -t `(elapsed) [process]`.
+_NO_REQUEST = rb"(?:\d+ )?(?:\([0-9a-f. ]*\) )?\["
 BLKPARSE_LINE = LinePattern(
     valid=re.compile(_BLKPARSE_PREFIX + rb"(\d{1,16}) \+ (\d{1,9})(?: <- \((\d+,\d+)\)|\s|$)"),
     # The completion of a flush has a sector but no length, and is no fault.
-    prefix=re.compile(_BLKPARSE_PREFIX.replace(b"[QDCA]", b"[QDA]") + rb"[^\s\[]"),
+    prefix=re.compile(_BLKPARSE_PREFIX.replace(b"[QDCA]", b"[QDA]") + rb"(?!%s)\S" % _NO_REQUEST),
     expected="sector + sectors",
 )
 

@@ -9,7 +9,9 @@ import json
 import math
 import os
 import re
+from collections import Counter
 from collections.abc import Iterator
+from itertools import takewhile
 from typing import Any, NamedTuple
 
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES
@@ -29,6 +31,7 @@ DEPTH_BUCKET_KEYS = {1: "1", 2: "2", 4: "4", 8: "8", 16: "16", 32: "32", 64: ">=
 MAX_DEPTH_BUCKET = max(DEPTH_BUCKET_KEYS)
 
 MAX_REPORTED_NUMBER = 1e18  # larger numbers are treated as corrupt
+MAX_OVERLAP = 0.01  # jobs that share no more of the shorter one's time have taken turns; fio rounds its times
 
 # An I/O that is faster than this base time plus the time per page was probably served from the page cache.
 PAGE_CACHE_BASE_US = 15.0
@@ -186,7 +189,9 @@ def _validate_usable(job: _FioJob, run: list[_FioJob]) -> None:
         raise _UnusableJobError("mixes random and sequential I/O")
     if options.get("direct") == "0":
         raise _UnusableJobError("direct=0 measured the page cache, not the device")
-    if any(_ran_concurrently(job, other) for other in run):
+    if _merges_jobs(job, directions[0]):
+        raise _UnusableJobError("is the sum of several jobs, by group_reporting: stonewall is missing")
+    if any(_ran_concurrently(job, other, run) for other in run) or _groups_overlap(run):
         raise _UnusableJobError("ran at the same time as other jobs: stonewall is missing")
 
 
@@ -200,16 +205,65 @@ def _io_directions(job: _FioJob) -> list[str]:
     return directions
 
 
-def _ran_concurrently(first: _FioJob, second: _FioJob) -> bool:
+def _merges_jobs(job: _FioJob, direction: str) -> bool:
+    """Return whether `group_reporting` has merged different jobs into this entry, which has the last one's options."""
+    own_size = _parse_block_size(job.own_options.get("bs", ""), direction)
+    measured_size = _measured_block_bytes(job, direction)
+    if own_size and measured_size and not math.isclose(own_size, measured_size, rel_tol=0.1, abs_tol=SECTOR_BYTES):
+        return True
+
+    runtime_ms = _get_number(job, direction, "runtime")
+    n_threads = round(_get_number(job, "job_runtime") / runtime_ms) if runtime_ms else 1
+    return n_threads > _positive_int_option(job, "numjobs")
+
+
+def _ran_concurrently(first: _FioJob, second: _FioJob, run: list[_FioJob]) -> bool:
     """Return whether two jobs overlapped in time. Clones created by `numjobs` count as one job."""
     if first.name == second.name and first.options == second.options:
         return False
-    if any(first.results.get(field) != second.results.get(field) for field in ("groupid", "hostname")):
+    if first.results.get("hostname") != second.results.get("hostname"):
+        return False
+    if "job_start" not in first.results and first.results.get("groupid") != second.results.get("groupid"):
+        return False  # see `_groups_overlap`
+
+    (start, end), (other_start, other_end) = _interval_ms(first, run), _interval_ms(second, run)
+    overlap = min(end, other_end) - max(start, other_start)
+    return overlap > MAX_OVERLAP * min(end - start, other_end - other_start)
+
+
+def _groups_overlap(run: list[_FioJob]) -> bool:
+    """Return whether a run without start times was too short for its groups to have taken turns.
+
+    `stonewall` and `new_group` both begin a group, but only the first waits, and the output shows neither.
+    """
+    if any("job_start" in job.results or "hostname" in job.results for job in run):
         return False
 
-    # Older fio versions omit `job_start`. The delay is then 0, which is right because a group's jobs start together.
-    delay_ms = _get_number(second, "job_start") - _get_number(first, "job_start")
-    return -_get_number(second, "job_runtime") < delay_ms < _get_number(first, "job_runtime")
+    durations_ms = Counter[str]()
+    for job in run:
+        durations_ms |= Counter({str(job.results.get("groupid")): round(_duration_ms(job))})
+    elapsed_seconds = max(_get_number(job, "elapsed") for job in run)  # the whole run's, as an integer
+    return len(durations_ms) > 1 and elapsed_seconds > 0 and durations_ms.total() > 1000 * (elapsed_seconds + 1)
+
+
+def _interval_ms(job: _FioJob, run: list[_FioJob]) -> tuple[float, float]:
+    """Return when a job started and ended. Older versions of fio omit `job_start`, so times then count within a group."""
+    start = _get_number(job, "job_start")
+    if "job_start" not in job.results:
+        delay = re.fullmatch(r"([0-9]{1,9})s?", job.options.get("startdelay", ""))
+        start = 1000.0 * int(delay[1]) if delay else 0.0
+
+        earlier_jobs = list(takewhile(lambda other: other is not job, run))
+        awaited = [other for other in earlier_jobs if other.name == job.options.get("wait_for")]
+        if awaited and awaited[0].results.get("groupid") == job.results.get("groupid"):
+            start = max(start, _interval_ms(max(awaited, key=_duration_ms), earlier_jobs)[1])
+    return start, start + _duration_ms(job)
+
+
+def _duration_ms(job: _FioJob) -> float:
+    """Return how long a job ran. With `group_reporting`, `job_runtime` is the sum over its threads."""
+    runtimes = [_get_number(job, direction, "runtime") for direction in _io_directions(job)]
+    return max(runtimes, default=0.0) or _get_number(job, "job_runtime")
 
 
 def _parse_measurement(job: _FioJob) -> LatencyMeasurement:
