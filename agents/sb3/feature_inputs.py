@@ -18,6 +18,11 @@ class PolicyWithInputs:
     policy_class: Callable[..., BasePolicy]
     inputs: FeatureInputs
 
+    @property
+    def __name__(self) -> str:
+        """The name of the class, by which SB3's on-policy algorithms recommend a device."""
+        return getattr(self.policy_class, "__name__", type(self.policy_class).__name__)
+
     def __call__(self, *arguments: Any, **keywords: Any) -> BasePolicy:
         policy = self.policy_class(*arguments, **keywords)
         inputs = deepcopy(self.inputs)
