@@ -34,6 +34,7 @@ settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "repeatable"))
 
 # No test may see the results of another, or leave any in the user's cache. Commands that tests start inherit this.
 os.environ[SIZE_VARIABLE] = "0"
+os.environ["ORT_DISABLE_TELEMETRY"] = "1"  # some tests import ONNX Runtime themselves
 
 # By default, Python would scan the millions of objects of torch, numba and pytest again and again.
 gc.set_threshold(100_000)

@@ -2,6 +2,7 @@
 
 import json
 import logging
+import os
 import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -51,6 +52,8 @@ def export_onnx(agent: TrainedAgent, file: Path) -> int:
     Raises:
         UserError: the agent cannot be exported, or the file has decided otherwise. Then nothing is written.
     """
+    # ONNX Runtime sends telemetry unless this is set before its first import (see its Privacy.md).
+    os.environ.setdefault("ORT_DISABLE_TELEMETRY", "1")
     for module in ("onnx", "onnxscript", "onnxruntime"):
         require(module, extra="onnx", purpose="The export to ONNX")
     OutputFiles(file.name, PRODUCER).validate_folder(file.parent)
