@@ -127,6 +127,6 @@ class ServerSampler:
 
 
 def _skip_retries_of_full_context(response: Any) -> None:
-    """Keep the client from repeating a request that, at the same concurrency, would generate its tokens in vain again."""
+    """Keep the client from repeating a request at the same concurrency, which would waste its tokens again."""
     if response.is_server_error and CONTEXT_IS_FULL.encode() in response.read():
         response.headers["x-should-retry"] = "false"

@@ -161,7 +161,7 @@ class _ServerInventory:
             self._add_running(server, uuid, flavor, self._service_hosts[hostname])
 
     def drop_contradicted_sizes(self) -> None:
-        """Forget the sizes on each host that uses less than its servers' flavors add up to, unless ids vouch for them."""
+        """Forget the sizes on each host that uses less than its servers' flavors add up to, if only names give them."""
         if self._has_flavor_ids:
             return
 

@@ -325,7 +325,7 @@ def _guest_groups(guests: Sequence[Field], ha_rules: _HaRules) -> tuple[dict[str
 
 
 def _read_ha_rules(folder: Path, running_guests: Sequence[Field], available_nodes: Set[str]) -> _HaRules:
-    """Read the HA rules or groups. With failback, HA moves guests back to their preferred nodes, so these are binding."""
+    """Read the HA rules or groups. With failback, HA moves guests back to their preferred nodes, so these bind."""
     entries = _read_list(folder / RULES_FILE)
     has_groups = any(entry.find("group") for entry in entries)
     members = _read_members(folder / MEMBERS_FILE, is_required=has_groups)

@@ -247,7 +247,7 @@ def _groups_overlap(run: list[_FioJob]) -> bool:
 
 
 def _interval_ms(job: _FioJob, run: list[_FioJob]) -> tuple[float, float]:
-    """Return when a job started and ended. Older versions of fio omit `job_start`, so times then count within a group."""
+    """Return when a job started and ended. Older versions omit `job_start`, and times then count within a group."""
     start = _get_number(job, "job_start")
     if "job_start" not in job.results:
         delay = re.fullmatch(r"([0-9]{1,9})s?", job.options.get("startdelay", ""))

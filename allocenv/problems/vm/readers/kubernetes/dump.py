@@ -180,7 +180,7 @@ def _items_of(document: Field) -> Iterator[tuple[str, Field]]:
     if document.text("metadata", "continue", max_length=INT_MAX):
         raise InputError.saying(
             document.source,
-            "this is only one page of a list (it has metadata.continue). Export it with `kubectl get`, which joins them",
+            "this is only one page of a list (it has metadata.continue). Use `kubectl get`, which joins the pages",
         )
 
     default_kind = document.text("kind").removesuffix("List")
