@@ -68,6 +68,7 @@ class _FioJob(NamedTuple):
     own_options: dict[str, str]  # the options set in the job's own section
     options: dict[str, str]  # the global options, overridden by `own_options`
     results: dict[str, Any]  # the entry's raw JSON
+    stage: int  # the number of stonewalls that the job may have waited for
 
 
 class _UnusableJobError(Exception):
@@ -152,13 +153,23 @@ def _parse_jobs(path: str, document: dict[str, Any]) -> Iterator[_FioJob]:
         raise InputError(path, jobs_key, entries, "a list")
 
     global_options = _parse_options(path, "global options", document.get("global options", {}))
+    stage = 0
+    group = None
     for index, entry in enumerate(entries):
         json_path = f"{jobs_key}[{index}]"
         results = _as_object(path, json_path, entry)
         name = str(results.get("jobname", index))
         own_options = _parse_options(path, f"{json_path}.job options", results.get("job options", {}))
+        options = global_options | own_options
+
+        # `stonewall` and `new_group` both begin a group, but only the first waits. The output may show neither.
+        has_waited = "new_group" not in options or not options.keys().isdisjoint({"stonewall", "wait_for_previous"})
+        if index > 0 and results.get("groupid") != group and has_waited:
+            stage += 1
+        group = results.get("groupid")
+
         if name != SUMMARY_JOB_NAME:
-            yield _FioJob(path, json_path, name, own_options, global_options | own_options, results)
+            yield _FioJob(path, json_path, name, own_options, options, results, stage)
 
 
 def _parse_options(path: str, field: str, section: object) -> dict[str, str]:
@@ -191,7 +202,7 @@ def _validate_usable(job: _FioJob, run: list[_FioJob]) -> None:
         raise _UnusableJobError("direct=0 measured the page cache, not the device")
     if _merges_jobs(job, directions[0]):
         raise _UnusableJobError("is the sum of several jobs, by group_reporting: stonewall is missing")
-    if any(_ran_concurrently(job, other, run) for other in run) or _groups_overlap(run):
+    if any(_ran_concurrently(job, other, run) for other in run) or _stages_overlap(run):
         raise _UnusableJobError("ran at the same time as other jobs: stonewall is missing")
 
 
@@ -223,31 +234,28 @@ def _ran_concurrently(first: _FioJob, second: _FioJob, run: list[_FioJob]) -> bo
         return False
     if first.results.get("hostname") != second.results.get("hostname"):
         return False
-    if "job_start" not in first.results and first.results.get("groupid") != second.results.get("groupid"):
-        return False  # see `_groups_overlap`
+    if "job_start" not in first.results and first.stage != second.stage:
+        return False  # but see `_stages_overlap`
 
     (start, end), (other_start, other_end) = _interval_ms(first, run), _interval_ms(second, run)
     overlap = min(end, other_end) - max(start, other_start)
     return overlap > MAX_OVERLAP * min(end - start, other_end - other_start)
 
 
-def _groups_overlap(run: list[_FioJob]) -> bool:
-    """Return whether a run without start times was too short for its groups to have taken turns.
-
-    `stonewall` and `new_group` both begin a group, but only the first waits, and the output shows neither.
-    """
+def _stages_overlap(run: list[_FioJob]) -> bool:
+    """Return whether a run without start times was too short for its stages to have taken turns."""
     if any("job_start" in job.results or "hostname" in job.results for job in run):
         return False
 
-    durations_ms = Counter[str]()
+    durations_ms = Counter[int]()
     for job in run:
-        durations_ms |= Counter({str(job.results.get("groupid")): round(_duration_ms(job))})
+        durations_ms |= Counter({job.stage: round(_duration_ms(job))})
     elapsed_seconds = max(_get_number(job, "elapsed") for job in run)  # the whole run's, as an integer
     return len(durations_ms) > 1 and elapsed_seconds > 0 and durations_ms.total() > 1000 * (elapsed_seconds + 1)
 
 
 def _interval_ms(job: _FioJob, run: list[_FioJob]) -> tuple[float, float]:
-    """Return when a job started and ended. Older versions omit `job_start`, and times then count within a group."""
+    """Return when a job started and ended. Older versions omit `job_start`, and times then count within a stage."""
     start = _get_number(job, "job_start")
     if "job_start" not in job.results:
         delay = re.fullmatch(r"([0-9]{1,9})s?", job.options.get("startdelay", ""))
@@ -255,7 +263,7 @@ def _interval_ms(job: _FioJob, run: list[_FioJob]) -> tuple[float, float]:
 
         earlier_jobs = list(takewhile(lambda other: other is not job, run))
         awaited = [other for other in earlier_jobs if other.name == job.options.get("wait_for")]
-        if awaited and awaited[0].results.get("groupid") == job.results.get("groupid"):
+        if awaited and awaited[0].stage == job.stage:
             start = max(start, _interval_ms(max(awaited, key=_duration_ms), earlier_jobs)[1])
     return start, start + _duration_ms(job)
 

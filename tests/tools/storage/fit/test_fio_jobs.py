@@ -1,6 +1,6 @@
 """Which of fio's jobs had the device to themselves. The entries have the form in which fio 3.33 prints them.
 
-It prints neither `stonewall` nor `new_group`. `job_start`, of later versions, is that of `__show_run_stats` in stat.c.
+It prints no bare `stonewall` or `new_group`. `job_start`, of later versions, is that of `__show_run_stats` in stat.c.
 """
 
 import json
@@ -24,6 +24,7 @@ CLONES = {"numjobs": "4", "n_threads": 4}
 CASES = {  # the jobs, the seconds of the whole run, and the jobs to use
     "stonewall": ([job("a"), job("b", 1)], 41, "ab"),
     "new_group": ([job("a"), job("b", 1)], 21, ""),
+    "new_group among the options": ([job("a"), job("b", 1, new_group="1"), job("c", 2)], 41, "c"),
     "stonewall with times": ([job("a", 0, 0), job("b", 1, 20)], 41, "ab"),
     "new_group with times": ([job("a", 0, 0), job("b", 1, 0), job("c", 2, 20)], 41, "c"),
     "wait_for": ([job("a"), job("b", wait_for="a"), job("c", wait_for="b")], 61, "abc"),
