@@ -2,8 +2,8 @@
 
 Numba's own cache recompiles a kernel when its file changes, but not when a helper, a constant or the field order of a
 NamedTuple changes in another file: it then runs the old machine code. Our key covers the bytecode of the kernel and of
-every kernel that it calls, the constants that they read and the layout of its arguments. So an edit recompiles only
-what depends on it, an entry is never outdated, and checkouts share their entries.
+every kernel or helper that it calls, the constants that they read and the layout of its arguments. So an edit
+recompiles only what depends on it, an entry is never outdated, and checkouts share their entries.
 """
 
 import dis
@@ -14,7 +14,7 @@ from functools import cache
 from hashlib import blake2b
 from pathlib import Path
 from types import BuiltinFunctionType, CodeType, FunctionType, ModuleType
-from typing import cast
+from typing import TypeAlias, cast
 
 import numba
 import numpy as np
@@ -22,11 +22,18 @@ from numba import types
 from numba.core import config
 from numba.core.codegen import Codegen
 from numba.core.dispatcher import Dispatcher
+from numba.core.typing.templates import builtin_registry
 
 from allocenv.jit.tuples import TupleAddress
 from allocenv.utils.hashing import checksum
 
 DIGEST_BYTES = 16
+
+#: A kernel, or a plain function that numba compiles into one, as it does after `register_jitable`.
+_Callee: TypeAlias = Dispatcher | FunctionType
+
+# The versions of these packages are part of the key, so their functions need only a name.
+_VERSIONED_PACKAGES = {"numba", "numpy", *sys.stdlib_module_names}
 
 # These files decide how kernels are compiled and stored.
 _COMPILER_MODULES = ("dispatcher", "tuples", "cache", "cache_key")
@@ -47,13 +54,24 @@ def entry_key(kernel_digest: bytes, argument_types: Sequence[types.Type], codege
 def source_digest(dispatcher: Dispatcher) -> bytes:
     """Return a digest of a kernel and of everything that it calls or reads."""
     descriptions = []
-    kernels = [dispatcher]
-    for kernel in kernels:  # `_describe_value` appends the kernels that this one calls
-        function = cast(FunctionType, kernel.py_func)
-        values = [_describe_value(value, kernels) for value in _values_read(function)]
-        options = sorted(kernel.targetoptions.items())
+    callees: list[_Callee] = [dispatcher]
+    for callee in callees:  # `_describe_value` appends those that this one calls
+        function = cast(FunctionType, getattr(callee, "py_func", callee))
+        values = [_describe_value(value, callees) for value in (*_values_read(function), *_overloads_of(callee))]
+        options = sorted(getattr(callee, "targetoptions", {}).items())
         descriptions.append((_qualified_name(function), options, _describe_code(function.__code__), values))
     return blake2b(repr(descriptions).encode(), digest_size=DIGEST_BYTES).digest()
+
+
+def _overloads_of(callee: _Callee) -> list[object]:
+    """Return the functions that `numba.extending.overload` has registered for this one, each with its options."""
+    templates = [
+        template
+        for function, function_type in builtin_registry.globals
+        if function is callee
+        for template in getattr(function_type, "templates", ())
+    ]
+    return [(getattr(each, "_overload_func", None), repr(getattr(each, "_jit_options", None))) for each in templates]
 
 
 def _values_read(function: FunctionType) -> list[object]:
@@ -93,16 +111,21 @@ def _describe_code(code: CodeType) -> str:
     return repr((instructions, code.co_names, code.co_varnames))
 
 
-def _describe_value(value: object, kernels: list[Dispatcher]) -> object:
-    """Return the value in a form that is equal exactly if the machine code is. Append a new kernel to `kernels`."""
-    if isinstance(value, Dispatcher):
-        if value not in kernels:
-            kernels.append(value)
-        return "kernel", kernels.index(value)  # not its name, which the kernels of one factory share
+def _describe_value(value: object, callees: list[_Callee]) -> object:
+    """Return the value in a form that is equal exactly if the machine code is. Append a new callee to `callees`."""
+    if isinstance(value, Dispatcher) or (
+        isinstance(value, FunctionType) and _package(value) not in _VERSIONED_PACKAGES
+    ):
+        if value not in callees:
+            callees.append(value)
+        return "kernel", callees.index(value)  # not its name, which the kernels of one factory share
+    if _package(type(value)) == "numba" and hasattr(value, "__wrapped__"):  # from `vectorize`, `intrinsic` or the like
+        signatures = getattr(value, "types", None) if getattr(value, "_frozen", False) else None  # those it was given
+        return type(value).__name__, signatures, _describe_value(value.__wrapped__, callees)
     if isinstance(value, np.ndarray):
         return value.dtype.str, value.shape, value.tobytes()
     if isinstance(value, tuple | list):
-        elements = [_describe_value(element, kernels) for element in value]
+        elements = [_describe_value(element, callees) for element in value]
         return type(value).__name__, getattr(value, "_fields", ()), elements
 
     if isinstance(value, type) and issubclass(value, Enum):
@@ -127,6 +150,10 @@ def _describe_type(numba_type: types.Type) -> object:
         is_address = isinstance(numba_type, TupleAddress)  # a kernel that builds the same tuple passes it by value
         return _qualified_name(numba_type.instance_class), is_address, numba_type.fields, elements
     return elements
+
+
+def _package(definition: type | FunctionType) -> str:
+    return str(definition.__module__).partition(".")[0]
 
 
 def _qualified_name(definition: type | FunctionType) -> str:

@@ -7,9 +7,10 @@ from enum import IntEnum
 from pathlib import Path
 from types import ModuleType
 
+import numba
 import numpy as np
 import pytest
-from numba import types
+from numba import extending, types
 
 from allocenv.jit import decorators, interpreted, kernel
 from allocenv.jit.cache import KernelCache
@@ -230,6 +231,25 @@ def digest_of(body: str, constant: int) -> bytes:
 def test_a_constant_is_part_of_the_key_however_the_kernel_reaches_it(body):
     assert digest_of(body, 3) == digest_of(body, 3)
     assert digest_of(body, 3) != digest_of(body, 4)
+
+
+HELPERS = {
+    "register_jitable": "@extending.register_jitable\ndef helper(x): return FACTOR * x",
+    "vectorize": "@numba.vectorize\ndef helper(x): return FACTOR * x",
+    "overload": "def helper(x): pass\nextending.overload(helper)(lambda x: lambda x: FACTOR * x)",
+    "intrinsic": "@extending.intrinsic\ndef helper(context, x): return x(x), lambda c, *_: c.get_constant(x, FACTOR)",
+}
+
+
+@pytest.mark.parametrize("source", HELPERS.values(), ids=HELPERS)
+def test_every_kind_of_helper_is_part_of_the_key(source):
+    def digest(factor):
+        scope = {"__name__": "user", "numba": numba, "extending": extending}
+        exec(source.replace("FACTOR", factor), scope)
+        return source_digest(kernel(eval("lambda x: helper(x)", scope)))
+
+    assert digest("2.0") == digest("2.0")
+    assert digest("2.0") != digest("3.0")
 
 
 OUT_OF_RANGE = """
