@@ -112,7 +112,7 @@ def run_with(config, seed, gain_by_decisions, is_finished=True, **other_baseline
     return StoredRun(
         config=replace(config, seed=seed),
         folder=Path(config.problem.replace(":", "."), f"base-seed{seed}"),
-        code="",
+        code={},
         last_weights="",
         setting=config.problem,
         evaluations=[CurvePoint(decisions, 0.0, -gain) for decisions, gain in gain_by_decisions.items()],
@@ -146,7 +146,9 @@ def test_an_unfinished_seed_does_not_cut_the_others_short(tiny):
 
 
 def test_seeds_from_before_and_after_an_edit_are_not_pooled(tiny):
-    (group,) = learning_curves([run_with(tiny(), 0, {0: 0}), run_with(tiny(), 1, {0: 0})._replace(code="edited")])
+    (group,) = learning_curves(
+        [run_with(tiny(), 0, {0: 0}), run_with(tiny(), 1, {0: 0})._replace(code={"mine:Network": "edited"})]
+    )
 
     assert [curve.n_seeds for curve in group.curves] == [1, 1]
 

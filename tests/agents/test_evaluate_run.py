@@ -131,15 +131,6 @@ def test_a_key_without_a_table_that_cannot_be_used_is_one_line(fails, arguments,
     assert message in fails(*arguments)
 
 
-def test_steps_sets_the_length_of_the_training(cli, monkeypatch):
-    def stop_with_length(configs, overrides, **options):
-        raise KeyboardInterrupt(RunConfig.load(configs[0], overrides).train.total_steps)
-
-    monkeypatch.setattr("allocenv.train", stop_with_length)
-
-    assert cli("train", "vm", "--steps", 123, "--no-progress")[1] == "123\n"
-
-
 def test_a_mistyped_run_gets_a_hint(fails, tmp_path):
     (tmp_path / "runs" / "task").mkdir(parents=True)
 

@@ -20,6 +20,7 @@ from allocenv.agents.files.checkpoint import (
     write_checkpoint,
 )
 from allocenv.core import Sizes
+from allocenv.utils.migrations import NewerFormatError
 
 FILES = ("arrays.safetensors", "resume.safetensors.zst", "state.json")
 HEADER = CheckpointHeader("vm", "ppo", Sizes(5, 3, 2, 13, 10, 16, 11), step=7)
@@ -114,7 +115,9 @@ def test_another_format_is_refused(checkpoint):
     state = json.loads((checkpoint / "state.json").read_text())
     (checkpoint / "state.json").write_text(json.dumps(state | {"format": 99}))
 
-    with pytest.raises(CheckpointError, match=r"state.json: format: found 99, expected 3"):
+    with pytest.raises(
+        NewerFormatError, match=r"state.json: a newer version of allocenv has written this in format 99"
+    ):
         read_checkpoint(checkpoint)
 
 

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from allocenv.agents.files.step_unit import DECISIONS, StepUnit
 from allocenv.agents.training.progress import TrainingProgress, is_progress_line
 
 
@@ -13,14 +14,19 @@ from allocenv.agents.training.progress import TrainingProgress, is_progress_line
 def test_a_log_gets_a_few_lines_however_long_the_training_takes(seconds_per_step, percentages, capsys, monkeypatch):
     monkeypatch.setattr("time.monotonic", lambda: 0.0)
 
-    with TrainingProgress("vm", total_steps=1_000, steps_done=0, enabled=True, logs_results=True) as progress:
+    with TrainingProgress(
+        "vm", total_steps=1_000, steps_done=0, unit=StepUnit(DECISIONS), enabled=True, logs_results=True
+    ) as progress:
         progress.show_result("cost 2 → 1")
         for step in range(1, 1_001):
             monkeypatch.setattr("time.monotonic", lambda step=step: seconds_per_step * step)
             progress.update(step)
 
     lines = capsys.readouterr().err.splitlines()
-    assert lines == ["vm  0% of 1,000 steps", *(f"vm  {done}% of 1,000 steps  cost 2 → 1" for done in percentages[1:])]
+    assert lines == [
+        "vm  0% of 1,000 decisions",
+        *(f"vm  {done}% of 1,000 decisions  cost 2 → 1" for done in percentages[1:]),
+    ]
     assert all(map(is_progress_line, lines))
 
 
@@ -29,7 +35,7 @@ def test_a_run_ends_with_its_result_and_the_next_command(cli, tiny_file):
     _, out, err = cli("train", tiny_file(total_steps=16, n_eval_episodes=1), "--processes", 1)
 
     result, ending = out.splitlines()
-    assert re.fullmatch(r"vm  16 steps  fragment rate [\d.]+ → [\d.]+ \(heuristic: [\d.]+\)", result)
+    assert re.fullmatch(r"vm  16 decisions  fragment rate [\d.]+ → [\d.]+ \(heuristic: [\d.]+\)", result)
     assert ending == "Saved in runs/vm/ppo/default. Next: allocenv evaluate runs"
     assert "http://localhost:6006/?smoothing=0&runColorGroup=" in err
 
@@ -40,5 +46,5 @@ def test_each_of_several_runs_gets_a_line_at_its_start_and_at_its_end(cli, tiny_
 
     lines = [line.partition("  ")[2] for line in err.splitlines() if line.startswith("vm ")]
     assert len(lines) == 4
-    assert lines[::2] == 2 * ["0% of 16 steps"]
+    assert lines[::2] == 2 * ["0% of 16 decisions"]
     assert all(re.fullmatch(r"done  fragment rate [\d.]+ → [\d.]+ \(heuristic: [\d.]+\)", line) for line in lines[1::2])

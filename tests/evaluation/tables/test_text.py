@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 
 from allocenv.agents.files.runs import CheckpointInfo
+from allocenv.agents.files.step_unit import DECISIONS, StepUnit
 from allocenv.core.instances.instance_sets import GIVEN_SET
 from allocenv.core.reporting.rows import Column, Row
 from allocenv.evaluation.analysis.summary import PERCENT, choose_reference, summarize
@@ -265,33 +266,33 @@ def test_equal_methods_rarely_get_a_verdict(n_instances, n_seeds, n_runs):
     [
         (
             CheckpointInfo(True, 2000, 4096, 4000),
-            "mine (step 2,000 of 4,096)",
-            "the best checkpoint of mine (step 2,000)",
+            "mine (at 1,000 of 2,048 decisions)",
+            "the best checkpoint of mine (after 1,000 decisions)",
             [],
         ),
-        (CheckpointInfo(False, 4096, 4096, 4000), "mine", "the last checkpoint of mine (step 4,096)", []),
+        (CheckpointInfo(False, 4096, 4096, 4000), "mine", "the last checkpoint of mine (after 2,048 decisions)", []),
         (
             CheckpointInfo(False, 1000, 2000, 4000),
-            "mine (step 1,000 of 2,000, unfinished)",
-            "a checkpoint of mine (step 1,000)",
-            ["unfinished, at step 2,000 of 4,000"],
+            "mine (at 500 of 1,000 decisions, unfinished)",
+            "a checkpoint of mine (after 500 decisions)",
+            ["unfinished, at 1,000 of 2,000 decisions"],
         ),
         (
             CheckpointInfo(True, 0, 4000, 4000),
             "mine (UNTRAINED)",
-            "the best checkpoint of mine (step 0)",
-            ["the weights of step 0"],
+            "the best checkpoint of mine (after 0 decisions)",
+            ["the initial weights"],
         ),
         (
-            CheckpointInfo(True, 9, 9, 9, edited_code=("my:Net",)),
+            CheckpointInfo(True, 8, 8, 8, edited_code=("my:Net",)),
             "mine (file changed)",
-            "the best checkpoint of mine (step 9)",
+            "the best checkpoint of mine (after 4 decisions)",
             ["my:Net"],
         ),
     ],
 )
 def test_a_note_names_an_agents_checkpoint(checkpoint, name, note, warnings):
-    results = replace(SCORED, checkpoints={"mine": (checkpoint,)})
+    results = replace(SCORED, checkpoints={"mine": (replace(checkpoint, unit=StepUnit(DECISIONS, 0.5)),)})
 
     assert f"The table shows {note}." in markdown_table(results)
     assert f"\n{name} & " in latex_table(results)
