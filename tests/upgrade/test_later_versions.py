@@ -16,6 +16,8 @@ from allocenv.agents.training.run_dir import find_checkpoint, read_evaluations, 
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.inputs.grouping import load_agent_groups
 from allocenv.problems.registry import REGISTRY
+from allocenv.tools.missions.current import read_current_plan
+from allocenv.tools.vm.output.files import read_plan
 from allocenv.utils.code.provenance import library_version
 from allocenv.utils.code.source_files import imported_files
 from allocenv.utils.migrations import NewerFormatError
@@ -217,6 +219,12 @@ def test_no_other_kind_of_newer_file_passes_for_damaged(enter):
     with_newer_format(Path("evaluations/task/results.json"), value="allocenv-results-99")
     with pytest.raises(NewerFormatError):
         read_results(Path("evaluations/task"))
+    with_newer_format(Path("plans/vm/plan.json"), key="allocenv_plan")
+    with pytest.raises(NewerFormatError):
+        read_plan("plans/vm")
+    with_newer_format(Path("plans/missions/plan.json"), key="allocenv_task_plan")
+    with pytest.raises(NewerFormatError):
+        read_current_plan(Path("plans/missions/plan.json"))
     with pytest.raises(NewerFormatError):
         allocator.load_state_dict(allocator.state_dict() | {"format": "99"})
 

@@ -4,9 +4,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from allocenv.tools.missions.document import EDITABLE_FIELDS, Journey
+from allocenv.tools.missions.document import EDITABLE_FIELDS, FORMAT, Journey
 from allocenv.utils.errors import InputError
-from allocenv.utils.files.checksums import read_verified
 
 NO_TASK_ID = ""  # the destination of a journey home
 
@@ -37,7 +36,7 @@ class CurrentPlan(NamedTuple):
 
 def read_current_plan(path: Path, origin: float = 0.0) -> CurrentPlan:
     """Read a plan.json, with times counted from the origin. Raises InputError if it is missing or not a plan."""
-    content = read_verified(path, EDITABLE_FIELDS)
+    content = FORMAT.read(path, EDITABLE_FIELDS)
     try:
         activities = []
         for journey in [*content["returns"], *content.get("detours", ())]:

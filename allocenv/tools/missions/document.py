@@ -30,8 +30,9 @@ from allocenv.problems.missions.readers.to_routing import RoutingMission
 from allocenv.utils.display.escaping import spreadsheet_csv
 from allocenv.utils.files.checksums import with_checksum
 from allocenv.utils.files.io import write_together
+from allocenv.utils.migrations import Format
 
-VERSION = 1
+FORMAT = Format(key="allocenv_task_plan")
 EDITABLE_FIELDS = ("absent",)  # plan.json fields that the checksum excludes
 
 CSV_COLUMNS = ("entity", "from", "to", "leaves", "way", "arrives", "starts", "done", "with")
@@ -194,7 +195,7 @@ def write_plan(plan: Plan, folder: Path) -> list[Path]:
 def plan_json(plan: Plan) -> str:
     """Return the text of plan.json."""
     content = {
-        "allocenv_task_plan": VERSION,
+        FORMAT.key: FORMAT.number,
         "source": plan.source,
         "value": plan.value,
         "cost": plan.cost,

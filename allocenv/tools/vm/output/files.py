@@ -56,8 +56,9 @@ from allocenv.utils.errors import InputError, UserError, one_line
 from allocenv.utils.files.checksums import read_verified, with_checksum
 from allocenv.utils.files.io import write_together
 from allocenv.utils.files.ownership import OutputFiles
+from allocenv.utils.migrations import Format
 
-VERSION = 1
+FORMAT = Format(key="allocenv_plan")
 CURVE_FILE = "curve.csv"
 PICTURE_FILE = "before_after.png"
 CSV_COLUMNS = ("order", "wave", "vm", "takes", "from_pm", "from_cells", "to_pm", "to_cells", "gain", "reason")
@@ -90,7 +91,7 @@ def write_plan(plan: Plan, folder: Path, other_files: Mapping[str, str] | None =
 
 def plan_json(plan: Plan) -> str:
     """Return the text of the plan's JSON document."""
-    document = {"allocenv_plan": VERSION, **asdict(plan)}
+    document = {FORMAT.key: FORMAT.number, **asdict(plan)}
     document["source"] = one_line(plan.source, MAX_TEXT_LENGTH)
     document["bound"] = plan.bound if isfinite(plan.bound) else None
 
@@ -119,11 +120,13 @@ def read_plan(path: str | Path) -> Plan:
     """Read a plan from its JSON file or from the folder it was written to.
 
     Raises:
-        InputError: the file is damaged or has another version, or a field is missing or of the wrong type.
+        InputError: the file is damaged, or a field is missing or of the wrong type.
+        NewerFormatError: a later version has written it.
     """
     path = Path(path)
     document = read_json(path / "plan.json" if isdir(path) else path)
-    document.require("allocenv_plan").integer(VERSION, VERSION)
+    document.require(FORMAT.key)
+    document = Field(document.source, (), FORMAT.upgraded(document.value, document.source))
 
     moves = [_parse_move(entry, order) for order, entry in enumerate(document.require("moves").elements(), 1)]
     curve = _parse_curve(document.require("curve"), len(moves))

@@ -177,7 +177,7 @@ def test_the_table_shows_names_verbatim_and_shortens_long_plans() -> None:
 @pytest.mark.parametrize(
     ("change", "field"),
     [
-        ({"allocenv_plan": 2}, "allocenv_plan"),
+        ({"allocenv_plan": "1"}, "allocenv_plan"),
         ({"moves": {}}, "moves"),
         ({"curve": [1.0]}, "curve"),
         ({"curve": [1.0, "x", 2]}, "curve"),
