@@ -155,3 +155,7 @@ def main() -> None:
             raise
         typer.echo(f"Error: {one_line(_describe(error), MAX_ERROR_LENGTH)}", err=True)
         sys.exit(USER_ERROR)
+    except MemoryError as error:  # the input is within our limits, but not within this machine's
+        detail = f" ({one_line(str(error))})" if str(error) else ""
+        typer.echo(f"Error: out of memory{detail}. Use a smaller input, or a machine with more memory.", err=True)
+        sys.exit(USER_ERROR)

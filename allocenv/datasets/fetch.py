@@ -14,7 +14,7 @@ from urllib.error import HTTPError, URLError
 from urllib.parse import urlsplit
 
 from allocenv.utils.errors import UserError
-from allocenv.utils.files.compressed import MAX_BYTES
+from allocenv.utils.limits import FILE_BYTES
 
 MAX_ATTEMPTS = 3
 TIMEOUT_SECONDS = 30.0
@@ -66,8 +66,8 @@ def _fetch_once(url: str, on_progress: ProgressCallback) -> bytes:
         while block := response.read(BLOCK_BYTES):
             content += block
             on_progress(len(block), 0.0)
-            if len(content) > MAX_BYTES:
-                raise DownloadError(f"{url}: more than {MAX_BYTES} bytes")
+            if len(content) > FILE_BYTES.maximum:
+                raise DownloadError(f"{url}: more than {FILE_BYTES.maximum} bytes")
 
     if expected_length is not None and len(content) != int(expected_length):
         raise ConnectionError(f"the connection broke after {len(content)} of {expected_length} bytes")

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from allocenv.utils.errors import UserError
+from allocenv.utils.limits import GENERATED_REQUESTS, validate_size
 from allocenv.utils.options import validate_range
 
 if TYPE_CHECKING:
@@ -100,7 +101,6 @@ def generate_command(
         int | None,
         typer.Option(
             min=1,
-            max=10**9,
             help=f"Approximate number of requests (default: {DEFAULT_REQUESTS:,}; with --hours, as in the workload).",
         ),
     ] = None,
@@ -130,6 +130,7 @@ def generate_command(
     else:
         workload = workload.with_requests(requests or DEFAULT_REQUESTS)
 
+    validate_size("--requests" if requests else "--hours", workload.requests, GENERATED_REQUESTS)
     trace = generate(workload, np.random.default_rng(seed))
     write_trace(trace, out, format)
 

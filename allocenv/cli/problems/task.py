@@ -7,6 +7,7 @@ import numpy as np
 import typer
 
 from allocenv.utils.files.io import write_atomically
+from allocenv.utils.limits import MISSION_RECORDS, validate_size
 
 
 def generate_command(
@@ -20,6 +21,7 @@ def generate_command(
     from allocenv.problems.task.instances.files import instance_json
     from allocenv.problems.task.problem import TaskAllocation
 
+    validate_size("--tasks and --entities", (tasks or 0) + (entities or 0), MISSION_RECORDS)
     problem = TaskAllocation(preset=preset, n_entities=entities, n_tasks=tasks)
     mission = problem.sample_instance(np.random.default_rng(seed))
     write_atomically(out, instance_json(mission, preset))

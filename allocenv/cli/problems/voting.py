@@ -8,6 +8,7 @@ import typer
 
 from allocenv.cli import options
 from allocenv.utils.files.io import write_atomically
+from allocenv.utils.limits import GENERATED_ROWS, validate_size
 
 
 def curves_command(
@@ -64,6 +65,7 @@ def generate_command(
     from allocenv.problems.voting.instances.generator import generate_recording
     from allocenv.problems.voting.readers.write import recording_csv
 
+    validate_size("--questions times --max-samples", questions * max_samples, GENERATED_ROWS)
     recording = generate_recording(np.random.default_rng(seed), questions, max_samples)
     write_atomically(out, recording_csv(recording))
     typer.echo(f"Written: {out} ({questions} questions with {max_samples} samples each)")

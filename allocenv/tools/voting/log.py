@@ -9,11 +9,11 @@ from threading import Lock
 
 from filelock import FileLock, Timeout
 
-from allocenv.problems.voting.readers.records import parse_record
+from allocenv.problems.voting.readers.records import parse_samples
 from allocenv.tools.voting.sampling import Question, Sample
 from allocenv.utils.errors import InputError, UserError
-from allocenv.utils.files.io import append, decode_text, writing
-from allocenv.utils.files.tables import read_json_lines
+from allocenv.utils.files.io import append, writing
+from allocenv.utils.files.records import read_json_lines, to_tables
 from allocenv.utils.hashing import checksum
 
 
@@ -59,18 +59,21 @@ class SampleLog:
         content = self.path.read_bytes() if self.path.exists() else b""
         questions_by_id = {question.id: question for question in questions}
 
+        fields_by_line = dict(read_json_lines(source, content, may_be_unfinished=True))
+        tables = to_tables(source, fields_by_line.items(), fields=())
+        records = {record.line: record for table in tables for record in parse_samples(table)}
+
         samples: dict[str, list[Sample]] = {}
-        n_last_line = 0
-        for n_last_line, fields in read_json_lines(source, decode_text(source, content), may_be_unfinished=True):
-            record = parse_record(source, n_last_line, fields)
+        for line, fields in fields_by_line.items():
+            record = records[line]
             if record.question in questions_by_id:
-                self._validate_origin(n_last_line, fields, questions_by_id[record.question])
+                self._validate_origin(line, fields, questions_by_id[record.question])
 
             text = None if fields.get("text") is None else str(fields["text"])
             sample = Sample(record.answer, record.tokens, text, bool(fields.get("cut")), record.score)
             samples.setdefault(record.question, []).append(sample)
 
-        self._end_last_line(content, is_complete=n_last_line > content.count(b"\n"))
+        self._end_last_line(content, is_complete=max(records, default=0) > content.count(b"\n"))
         return samples
 
     def append(self, question: Question, sample: Sample, is_correct: bool | None) -> None:

@@ -1,13 +1,13 @@
 """Read the questions for `allocenv vote`."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from allocenv.tools.voting.answers import normalise
 from allocenv.tools.voting.sampling import Question
 from allocenv.utils.errors import InputError
-from allocenv.utils.files.io import read_text
-from allocenv.utils.files.tables import read_json_lines, read_records
+from allocenv.utils.files.io import read_content, read_text
+from allocenv.utils.files.records import Records, read_tables, validate_not_nested
 
 # The accepted names of each field, in order of preference.
 TEXT_FIELDS = ("question", "problem", "prompt")
@@ -18,7 +18,7 @@ REFERENCE_FIELDS = ("answer", "reference")
 def read_questions(path: Path) -> list[Question]:
     """Return the questions in a file.
 
-    The file holds JSON Lines, or CSV if its name has `.csv`. A file with `.txt` has one question per line.
+    The file is in a format of `read_tables`. A file with `.txt` has one question per line.
 
     Raises:
         InputError: the file is missing or damaged, a question has no text, or only some have a reference answer.
@@ -45,14 +45,17 @@ def read_questions(path: Path) -> list[Question]:
     return questions
 
 
-def _read_fields(path: Path) -> Iterator[tuple[int, Mapping[str, object]]]:
-    text = read_text(path)
-    if ".csv" in path.suffixes:
-        return read_records(str(path), text, as_written=True)
-    if ".txt" in path.suffixes:
-        numbered_lines = enumerate(text.split("\n"), start=1)
+def _read_fields(path: Path) -> Records:
+    suffixes = [suffix.lower() for suffix in path.suffixes]
+    if ".txt" in suffixes and ".csv" not in suffixes:
+        numbered_lines = enumerate(read_text(path).split("\n"), start=1)
         return ((number, {TEXT_FIELDS[0]: line.strip()}) for number, line in numbered_lines if line.strip())
-    return read_json_lines(str(path), text)
+
+    tables = read_tables(str(path), read_content(path), (*TEXT_FIELDS, *ID_FIELDS, *REFERENCE_FIELDS))
+    for table in tables:
+        if not any(isinstance(table.column(name)[0], str) for name in TEXT_FIELDS):
+            validate_not_nested(table)
+    return sorted((record for table in tables for record in table.records()), key=lambda record: record[0])
 
 
 def _first_value(fields: Mapping[str, object], names: Sequence[str]) -> str | None:

@@ -9,7 +9,8 @@ from importlib import import_module
 from io import BufferedReader, BytesIO
 from typing import IO, Any, cast
 
-MAX_BYTES = 1 << 30  # limit on decompressed size, to guard against decompression bombs
+from allocenv.utils.limits import FILE_BYTES
+
 COMPRESSION_SUFFIXES = (".gz", ".bz2", ".xz", ".zst")
 
 _GZIP_MAGIC = b"\x1f\x8b"
@@ -38,9 +39,9 @@ def open_decompressed(file: IO[bytes]) -> IO[bytes]:
 
 
 def decompress(data: bytes) -> bytes:
-    """Decompress data, up to `MAX_BYTES` + 1 bytes. Other data is returned unchanged."""
+    """Decompress data, up to one byte more than `FILE_BYTES`. Other data is returned unchanged."""
     with BufferedReader(BytesIO(data)) as file, open_decompressed(file) as content:
-        return data if content is file else content.read(MAX_BYTES + 1)
+        return data if content is file else content.read(FILE_BYTES.maximum + 1)
 
 
 def compress(name: str, content: bytes) -> bytes:

@@ -5,53 +5,59 @@ such lines double the evidence, and turn the disagreement of the graders into th
 """
 
 import re
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Iterable
 
-from allocenv.utils.errors import InputError, one_line
+import numpy as np
+from numpy.typing import NDArray
+
+from allocenv.utils.errors import one_line
+from allocenv.utils.files.columns import Table, truth_value
 
 GRADER_COLUMN = re.compile(
     r"(filter|metric|grader|scorer|judge|verifier|evaluator|extractor|parser|reward_(fn|func|function|model))"
     r"(_(name|id|model))?",
     re.IGNORECASE,
 )
-GRADES = ("true", "false", "yes", "no", "correct", "incorrect", "wrong", "pass", "fail", "nan")
+GRADES = ("correct", "incorrect", "wrong", "pass", "fail", "nan")
 RESPONSE_COLUMNS = ("resps", "response", "completion", "output", "generation")
+NO_RESPONSE = 0
 
 
-def response_key(cells: Mapping[str, object]) -> int | None:
-    """Return a hash of a line's response, which may be too long to keep; None if the line does not hold it."""
-    return next((hash(str(cells[column])) for column in RESPONSE_COLUMNS if cells.get(column)), None)
+def response_keys(table: Table) -> NDArray[np.int64]:
+    """Return a hash of each row's response, which may be too long to keep; NO_RESPONSE if the row does not hold it."""
+    keys = np.full(len(table), NO_RESPONSE, np.int64)
+    for name in filter(table.columns.__contains__, RESPONSE_COLUMNS):
+        hashes = table.columns[name].convert(lambda cell: hash(str(cell)) if cell else NO_RESPONSE, np.int64)
+        keys = np.where(keys == NO_RESPONSE, hashes, keys)
+    return keys
 
 
 class GraderCheck:
-    """Checks, line by line, that each response in a log has only one grader."""
+    """Checks, table by table, that each response in a log has only one grader."""
 
     def __init__(self) -> None:
         self._first_graders: dict[Hashable, str] = {}
 
-    def validate(self, source: str, line: int, cells: Mapping[str, object], group: Hashable) -> None:
-        """Raise InputError if an earlier line has the same response, as far as the log shows, and another grader.
+    def validate(self, table: Table, *group_keys: Iterable[Hashable]) -> None:
+        """Raise InputError if an earlier row has the same response, as far as the log shows, and another grader.
 
         Args:
-            source: the file, for the error message.
-            line: the line number.
-            cells: the line's values by column.
-            group: what the responses to one question have in common. Other groups may have other graders.
+            table: the next rows of the log.
+            group_keys: columns in which the responses to one question agree. Other groups may have other graders.
         """
-        for column in filter(GRADER_COLUMN.fullmatch, cells):
-            grader = cells[column]
-            if not isinstance(grader, str) or not _is_name(grader):
-                continue
+        for name in filter(GRADER_COLUMN.fullmatch, table.columns):
+            graders = table.columns[name].map(lambda cell: cell if _is_name(cell) else None).tolist()
+            keys = zip(response_keys(table).tolist(), *group_keys, strict=True)
 
-            first_grader = self._first_graders.setdefault((group, response_key(cells), column), grader)
-            if grader != first_grader:
-                expected = (
-                    f"{one_line(first_grader, 40)!r}, as earlier for this question. A response would count once for "
-                    f"each {column}, so keep only the lines of one {column}"
-                )
-                raise InputError(source, f"line {line}, field {column}", grader, expected)
+            for row, (grader, key) in enumerate(zip(graders, keys, strict=True)):
+                if grader and grader != (first_grader := self._first_graders.setdefault((name, *key), grader)):
+                    expected = (
+                        f"{one_line(first_grader, 40)!r}, as earlier for this question. A response would count once "
+                        f"for each {name}, so keep only the lines of one {name}"
+                    )
+                    raise table.error(row, name, expected)
 
 
-def _is_name(text: str) -> bool:
+def _is_name(cell: object) -> bool:
     """Return whether a cell names a grader. A column such as `judge` may hold the grade instead."""
-    return text[:1].isalpha() and text.lower() not in GRADES
+    return isinstance(cell, str) and cell[:1].isalpha() and cell.lower() not in GRADES and truth_value(cell) is None

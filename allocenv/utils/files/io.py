@@ -1,18 +1,20 @@
-"""Reading input files in common encodings and compression formats, and writing files atomically."""
+"""Reading input files as Unicode, also if they are compressed, and writing files atomically."""
 
 import json
 import os
 import re
 import secrets
 import time
-from codecs import BOM_UTF16_BE, BOM_UTF16_LE
+from codecs import BOM_UTF16_BE, BOM_UTF16_LE, BOM_UTF32_BE, BOM_UTF32_LE
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from io import BytesIO, TextIOWrapper
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from allocenv.utils.errors import InputError, WriteError, reason_of
-from allocenv.utils.files.compressed import MAX_BYTES, decompress, is_decompression_error
+from allocenv.utils.files.compressed import is_decompression_error, open_decompressed
+from allocenv.utils.limits import FILE_BYTES, validate_size
 
 RUN_DEPTH = 3  # the deepest files that are read from a folder, as in RUN/checkpoints/step-1/state.json
 RETRY_SECONDS = (0.01, 0.05, 0.2, 0.5, 1.0)  # the pauses between attempts to rename a file that is in use
@@ -21,28 +23,32 @@ RETRY_SECONDS = (0.01, 0.05, 0.2, 0.5, 1.0)  # the pauses between attempts to re
 PARTIAL_NAME = re.compile(r"\.[0-9]+\.[0-9a-f]{8}\.partial")
 
 _ZIP_MAGIC = b"PK"
-_CONTROL_CHARACTERS = re.compile(rb"[\x00-\x08\x0e-\x1f]")  # such characters indicate binary data
+_BLOCK_BYTES = 1 << 24
 
 
 def read_content(path: str | os.PathLike[str]) -> bytes:
     """Return the content of a file, decompressed if need be.
 
     Raises:
-        InputError: the file is missing, unreadable, truncated, or larger than `MAX_BYTES`.
+        InputError: the file is missing, unreadable, truncated, or larger than `FILE_BYTES`.
     """
     source = os.fspath(path)
+    content = BytesIO()
     try:
-        data = decompress(Path(source).read_bytes())
+        with open(source, "rb") as file, open_decompressed(file) as stream:
+            validate_size(source, os.fstat(file.fileno()).st_size, FILE_BYTES)
+            while block := stream.read(_BLOCK_BYTES):
+                validate_size(source, content.tell() + len(block), FILE_BYTES, is_partial=True)
+                content.write(block)
+    except InputError:
+        raise
     except Exception as error:
         if is_decompression_error(error):
             raise InputError(source, "compressed data", str(error), "a complete gzip, bzip2, xz or zstd file") from None
         if isinstance(error, OSError | ValueError):
             raise unreadable(source, error) from None
         raise
-
-    if len(data) > MAX_BYTES:
-        raise InputError(source, "size", f"over {MAX_BYTES} bytes", f"at most {MAX_BYTES} bytes of text")
-    return data
+    return content.getvalue()
 
 
 def missing_file(source: str, hint: str = "") -> InputError:
@@ -92,26 +98,40 @@ def read_json_object(path: str | os.PathLike[str]) -> dict[str, Any]:
     return document
 
 
+def encoding_of(data: bytes) -> str:
+    """Return the encoding that a byte order mark at the start of the data names. Without one, it is UTF-8."""
+    if data.startswith((BOM_UTF32_LE, BOM_UTF32_BE)):
+        return "utf-32"
+    return "utf-16" if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) else "utf-8-sig"
+
+
 def decode_text(source: str, data: bytes) -> str:
-    """Decode the content of the file `source`: UTF-8, UTF-16 with a byte order mark, or Windows-1252.
-
-    Raises:
-        InputError: the data is not text, or is corrupt.
-    """
-    is_utf16 = data.startswith((BOM_UTF16_LE, BOM_UTF16_BE))
+    """Decode the content of the file `source`. Raises InputError unless it is text in the encoding of `encoding_of`."""
     try:
-        return data.decode("utf-16" if is_utf16 else "utf-8-sig")
+        return data.decode(encoding_of(data))
     except UnicodeDecodeError as error:
-        position = error.start
-
-    # Valid non-ASCII characters before the error would indicate corrupt UTF-8 rather than another encoding.
-    if data[:position].isascii() and not _CONTROL_CHARACTERS.search(data):
-        with suppress(UnicodeDecodeError):
-            return data.decode("cp1252")
+        line = error.object.count(b"\n", 0, error.start) + 1
+        found = error.object[error.start : error.end]
 
     if data.startswith(_ZIP_MAGIC):
-        raise InputError(source, "content", "a workbook or archive", "text: save a sheet as CSV")
-    raise InputError(source, f"byte {position}", data[position : position + 1], "UTF-8 text")
+        raise InputError(source, "content", "a workbook or archive", 'text: save a sheet as "CSV UTF-8"')
+    raise not_unicode(source, line, found)
+
+
+@contextmanager
+def open_text(source: str, data: bytes, newline: str = "\n") -> Iterator[TextIOWrapper]:
+    """Give the text of `decode_text` as a stream, so that it is never held whole. `newline` is as in `open`."""
+    try:
+        yield TextIOWrapper(BytesIO(data), encoding_of(data), newline=newline)
+    except UnicodeDecodeError:
+        decode_text(source, data)  # raises the error with its line
+        raise
+
+
+def not_unicode(source: str, line: int, found: bytes) -> InputError:
+    """Return the error for text in another encoding. Code pages cannot be told apart, so none is guessed."""
+    expected = 'UTF-8 text. Save the file with that encoding, in a spreadsheet as "CSV UTF-8"'
+    return InputError(source, f"line {line}", found, expected)
 
 
 @contextmanager

@@ -1,142 +1,249 @@
-"""Readers of records: CSV as spreadsheets export it, with commas, semicolons or tabs; and JSON Lines."""
+"""`read_table`, which turns the text of any CSV file into columns. docs/reference/files.md states its rules."""
 
 import csv
-import json
+import math
 import re
-from collections import Counter
-from collections.abc import Iterator, Sequence
-from io import StringIO
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from itertools import islice
+from typing import Literal, TypeAlias
 from unicodedata import normalize
 
+import numpy as np
+
 from allocenv.utils.errors import InputError, UserError, one_line
+from allocenv.utils.files.columns import Column, ColumnBuilder, Table, to_number
+from allocenv.utils.files.headers import Header, find_header, is_among, match_names, n_filled, plain_name
+from allocenv.utils.files.io import not_unicode, open_text
+from allocenv.utils.files.numbers import plain_number
+from allocenv.utils.limits import FILE_BYTES, TABLE_ROWS, validate_size
+from allocenv.utils.notes import Note, Weight
 
-MAX_HEADER_LENGTH = 1 << 16
+HEAD_CHARACTERS = 1 << 16  # the header begins within these
+BATCH_ROWS = 512  # few enough to stay in the processor's cache
+BLOCK_BYTES = 1 << 24
 
-_SEPARATOR_LINE = re.compile(r'"?sep=(.)')  # Excel's separator declaration
-_QUOTED = re.compile(r'"[^"]*"')
-_DECIMAL_COMMA = re.compile(r"([+-]?(?:\d+|\d{1,3}(?:\.\d{3})+)),(\d+)")
-_THOUSANDS_OR_DECIMALS = re.compile(r"[+-]?[1-9]\d{0,2}(?P<mark>[.,])\d{3}")
+#: How many cells a row may have, compared with the header. Surplus cells are always empty.
+#: With `same`, either all rows have them or none. Where the last columns are optional, such a cell is often the only
+#: sign that a stray comma has shifted a row.
+RowLength: TypeAlias = Literal["same", "at_least", "any"]
 
-
-def separator_of(text: str) -> str:
-    """Return the character that separates the cells of a table, judging by its first line."""
-    declared = _SEPARATOR_LINE.match(text)
-    if declared:
-        return declared[1]
-
-    unquoted = _QUOTED.sub("", text[:MAX_HEADER_LENGTH])
-    first_line = unquoted.lstrip("\r\n ").partition("\n")[0]
-    for separator in ("\t", ";"):
-        if separator in first_line:
-            return separator
-    return ","
+_UNNAMED = re.compile(r"(Unnamed: \d+)?")  # pandas gives that name to a column without one
+_TOTAL = re.compile(
+    r"((grand|sub)[ -]?)?(totals?|sum|summe|gesamt(summe|ergebnis)?|ergebnis|somme|totaal|totale|suma|razem"
+    r"|итого|合[計计]|total g[eé]n[eé]ral|average)( ?\(.*\))? ?:?",
+    re.IGNORECASE,
+)
 
 
-def read_cells(source: str, text: str, as_written: bool = False) -> Iterator[tuple[int, list[str]]]:
-    """Yield (line number, cells) for each non-empty record. Cells are stripped and normalised to Unicode NFC.
+def read_table(
+    source: str,
+    content: bytes,
+    fields: Collection[str],
+    is_field: Callable[[str], bool] | None = None,
+    row_length: RowLength = "at_least",
+    ignores_others: bool = False,
+) -> Table:
+    """Return the columns of a CSV file, with their cells as text, stripped and in Unicode's form NFC.
+
+    A title, empty rows, repetitions of the header, empty columns without a name and pandas' index are left out.
 
     Args:
         source: the file name, for error messages.
-        text: the file's content.
-        as_written: whether to keep decimal commas. By default they become points, unless the separator is a comma.
+        content: the file's content.
+        fields: the names that the reader knows. They mark the header, and their columns get this spelling.
+        is_field: tells whether a name marks the header, for a reader that knows more names than it can list.
+        row_length: see `RowLength`.
+        ignores_others: whether to leave out all columns but the `fields`, and any repetition of one.
 
     Raises:
-        InputError: a quotation mark is missing or misplaced.
+        InputError: the content is no text or has too many rows; a quotation mark is misplaced; two columns have the
+            same name, or one has cells but no name; a row has too many or too few cells, or holds totals.
     """
-    text = normalize("NFC", text)
-    separator = separator_of(text)
-    reader = csv.reader(StringIO(text, newline=""), delimiter=separator, skipinitialspace=True, strict=True)
+    validate_row_count(source, content, has_quoted_breaks=True)
+    header = read_header(source, content, is_field or is_among(fields))
+    if not header.names:
+        return Table(source, {}, np.zeros(0, np.int64), header.line, header.separator)
 
-    line = 1
+    with open_text(source, content, newline="") as text:
+        rows = _split_rows(source, islice(text, header.line - 1, None), header)
+        _, names = next(rows)
+        header = header._replace(names=list(map(_clean, names)))
+        table = _collect(source, header, rows, row_length)
+
+    _validate_title(table, header)
+    _validate_no_totals(table)
+    return _with_names(table, header.names, fields, ignores_others)
+
+
+def read_header(source: str, content: bytes, is_field: Callable[[str], bool]) -> Header:
+    """Return the header that `read_table` finds, without reading the rest. Raises InputError if there is no text."""
+    with open_text(source, content, newline="") as text:
+        lines = text.readlines(HEAD_CHARACTERS)
+    if lines and "\0" in lines[0]:  # binary data, or UTF-16 without its byte order mark
+        raise not_unicode(source, line=1, found=b"\0")
+    return find_header([line[:HEAD_CHARACTERS] for line in lines], is_field)
+
+
+def validate_row_count(source: str, content: bytes, has_quoted_breaks: bool) -> None:
+    """Raise InputError if a text has too many rows. In CSV, a line break within quotes does not end one."""
+    n_breaks = 0
+    is_open = False
+    for start in range(0, len(content) if len(content) > TABLE_ROWS.maximum else 0, BLOCK_BYTES):
+        block = np.frombuffer(memoryview(content)[start : start + BLOCK_BYTES], np.uint8)
+        is_break = block == ord("\n")
+        if has_quoted_breaks and (is_open or (block == ord('"')).any()):
+            is_quoted = np.logical_xor.accumulate(block == ord('"')) ^ is_open
+            is_break &= ~is_quoted
+            is_open = bool(is_quoted[-1])
+
+        n_breaks += int(np.count_nonzero(is_break))
+        validate_size(source, n_breaks - 1, TABLE_ROWS, is_partial=True)
+
+
+def _clean(cell: str) -> str:
+    return normalize("NFC", cell.strip().removeprefix("\ufeff"))  # joined files keep their byte order marks
+
+
+def _split_rows(source: str, lines: Iterable[str], header: Header) -> Iterator[tuple[int, list[str]]]:
+    """Yield the first line and the cells of each row, given the lines from the header on."""
+    csv.field_size_limit(max(csv.field_size_limit(), FILE_BYTES.maximum))  # the module has one limit for all readers
+    reader = csv.reader(lines, delimiter=header.separator, skipinitialspace=True, strict=True)
+
+    line = first_line = header.line
     try:
         for cells in reader:
-            cells = [cell.strip() for cell in cells]
-            if separator != "," and not as_written:
-                cells = [with_decimal_point(cell) for cell in cells]
-
-            declares_separator = line == 1 and _SEPARATOR_LINE.match(text)
-            if any(cells) and not declares_separator:
-                yield line, cells
-            line = reader.line_num + 1
+            yield line, cells
+            line = first_line + reader.line_num
     except csv.Error as error:
-        raise InputError(source, f"line {line}", str(error), "a line of CSV") from None
+        raise InputError(source, f"line {line}", str(error), "a line of CSV; check its quotation marks") from None
 
 
-def read_records(source: str, text: str, as_written: bool = False) -> Iterator[tuple[int, dict[str, str]]]:
-    """Like `read_cells`, but yield each record below the header as a mapping from column name to cell.
+def _collect(source: str, header: Header, rows: Iterator[tuple[int, list[str]]], row_length: RowLength) -> Table:
+    """Return the rows that hold data, in columns that are named by their position, from 1."""
+    width = len(header.names)
+    builders = [ColumnBuilder() for _ in range(width)]
+    lines = [np.zeros(0, np.int64)]
+    first_lines: dict[int, int] = {}  # by the number of cells
 
-    Columns without a name are left out.
+    while batch := list(islice(rows, BATCH_ROWS)):
+        batch_lines, batch_rows = zip(*batch, strict=True)
+        if set(map(len, batch_rows)) == {width}:
+            first_lines.setdefault(width, batch_lines[0])
+        else:
+            for line, cells in batch:
+                _fit_row(source, line, cells, header, row_length, first_lines)
 
-    Raises:
-        InputError: two columns have the same name, or a line has more or fewer cells than the header, or a
-            number such as 1,200 could be read in two ways.
-    """
-    if separator_of(text) != ",":
-        _validate_unambiguous_numbers(source, text)
+        lines.append(np.array(batch_lines, np.int64))
+        for builder, cells in zip(builders, zip(*batch_rows, strict=True), strict=True):
+            builder.add_texts(cells)
 
-    records = read_cells(source, text, as_written)
-    header_line, header = next(records, (1, []))
-    for name, count in Counter(header).items():
-        if name and count > 1:
-            raise InputError(source, f"line {header_line}, column", name, "each column once")
+    if row_length == "same" and len(first_lines) > 1 and max(first_lines) > width:
+        raise _length_error(source, first_lines[max(first_lines)], max(first_lines), width)
 
-    for line, cells in records:
-        if len(cells) < len(header) or any(cells[len(header) :]):
-            raise InputError(source, f"line {line}", f"{len(cells)} cells", f"{len(header)}, as in the header")
-        yield line, {name: cell for name, cell in zip(header, cells, strict=False) if name}
-
-
-def with_decimal_point(cell: str) -> str:
-    """Convert a decimal comma in a number to a decimal point. Other text is returned unchanged."""
-    match = _DECIMAL_COMMA.fullmatch(cell)
-    if match is None:
-        return cell
-
-    integer_part = match[1].replace(".", "")  # drop thousands separators
-    return f"{integer_part}.{match[2]}"
-
-
-def _validate_unambiguous_numbers(source: str, text: str) -> None:
-    """Raise InputError if a number would be read as a decimal, but its mark may separate thousands.
-
-    A table uses decimal commas if one of its numbers can only be read that way, such as 7,5. Then 1.200 is suspect.
-    Otherwise 1,200 is suspect, except between semicolons, which spreadsheets use when the comma is the decimal mark.
-    """
-    cells = [(line, cell) for line, record in read_cells(source, text, as_written=True) for cell in record]
-    uses_decimal_commas = any(
-        _DECIMAL_COMMA.fullmatch(cell) and not _THOUSANDS_OR_DECIMALS.fullmatch(cell) for _, cell in cells
+    columns = {str(index): builder.build().map(_clean) for index, builder in enumerate(builders, 1)}
+    title_notes = tuple(
+        Note(f"Line {line} of {source} is above the header, and is skipped.", Weight.DETAIL) for line in header.title
     )
-    if not uses_decimal_commas and separator_of(text) == ";":
-        return
-
-    suspect_mark = "." if uses_decimal_commas else ","
-    for line, cell in cells:
-        match = _THOUSANDS_OR_DECIMALS.fullmatch(cell)
-        if match and match["mark"] == suspect_mark:
-            readings = f"{cell.replace(suspect_mark, '')} or {cell}0"
-            raise InputError(source, f"line {line}", cell, f"a number that has only one reading: write {readings}")
+    table = Table(source, columns, np.concatenate(lines), header.line, header.separator, title_notes)
+    return table.select(~_rows_equal_to(table, [""] * width) & ~_rows_equal_to(table, header.names))
 
 
-def read_json_lines(source: str, text: str, may_be_unfinished: bool = False) -> Iterator[tuple[int, dict[str, object]]]:
-    """Yield the line number and the object of each line. Raises InputError for a line that holds no JSON object.
+def _fit_row(
+    source: str, line: int, cells: list[str], header: Header, row_length: RowLength, first_lines: dict[int, int]
+) -> None:
+    """Give a row as many cells as the header has, in place. Raises InputError if that would add or drop data."""
+    width = len(header.names)
+    if any(map(str.strip, cells)):
+        is_short = row_length != "any" and any(header.names[len(cells) :])
+        if is_short or any(map(str.strip, cells[width:])):
+            raise _length_error(source, line, len(cells), width)
+        first_lines.setdefault(len(cells), line)
 
-    With `may_be_unfinished`, an unfinished last line is skipped, such as a running or killed writer leaves.
+    cells[width:] = []
+    cells += [""] * (width - len(cells))
+
+
+def _length_error(source: str, line: int, n_cells: int, width: int) -> InputError:
+    return InputError(source, f"line {line}", f"{n_cells} cells", f"{width}, as in the header")
+
+
+def _rows_equal_to(table: Table, cells: Sequence[str]) -> np.ndarray:
+    is_equal = np.ones(len(table), np.bool_)
+    for column, cell in zip(table.columns.values(), cells, strict=True):
+        if is_equal.any():
+            is_equal &= column.convert(cell.__eq__, np.bool_) if cell in column.values else False
+    return is_equal
+
+
+def _with_names(table: Table, names: Sequence[str], fields: Collection[str], ignores_others: bool) -> Table:
+    """Return the table with its columns under their names. Raises InputError if one that has data has no name."""
+    if ignores_others:
+        plain_names = list(map(plain_name, names))
+        positions = {field: plain_names.index(plain_name(field)) + 1 for field in filter(is_among(names), fields)}
+        return replace(table, columns={field: table.columns[str(position)] for field, position in positions.items()})
+
+    names = ["" if _UNNAMED.fullmatch(name) else name for name in names]
+    names = match_names(table.source, table.header_line, names, fields)
+
+    columns: dict[str, Column] = {}
+    for name, (position, column) in zip(names, table.columns.items(), strict=True):
+        if name:
+            columns[name] = column
+        elif columns or not column.convert(str.isdecimal, np.bool_).all():  # an index comes first, and counts
+            expected = f"an empty cell, since the header on line {table.header_line} has no name for this column"
+            table.validate(position, ~column.is_filled(), expected)
+    return replace(table, columns=columns)
+
+
+def _is_number(cell: str) -> bool:
+    return not math.isnan(_number_in(cell))
+
+
+def _number_in(cell: str) -> float:
+    return to_number(plain_number(cell))
+
+
+def _validate_title(table: Table, header: Header) -> None:
+    """Raise InputError if a row above the header looks like those below it, as after sorting a sheet."""
+    for line, cells in header.title.items() if len(table) else ():
+        first_row = [column[0] for column in table.columns.values()]
+        has_numbers_alike = list(map(_is_number, cells)) == list(map(_is_number, first_row))
+        if has_numbers_alike and any(map(_is_number, cells)) and n_filled(cells) > 1:
+            expected = f"a title, since the header is on line {header.line}. Move this row below it, or remove it"
+            raise InputError(table.source, f"line {line}", ", ".join(cells), expected)
+
+
+def _validate_no_totals(table: Table) -> None:
+    """Raise InputError for a row that is labelled as a total, if it is the last or if it holds the others' sum.
+
+    The numbers alone prove nothing: a machine may be as large as the others together.
     """
-    lines = text.split("\n")  # `splitlines` would also split at characters that JSON allows within strings
-    for number, line in enumerate(lines, start=1):
-        if not line.strip():
-            continue
+    columns = list(table.columns.values())
+    for index, column in enumerate(columns):
+        labels = set(filter(_TOTAL.fullmatch, column.values))
+        rows = np.flatnonzero(column.convert(labels.__contains__, np.bool_)).tolist() if labels else []
+        cells = [column[row] for row in rows]
 
-        try:
-            fields = json.loads(line)
-        except (ValueError, RecursionError):
-            if may_be_unfinished and number == len(lines) and line.startswith("{"):
-                return
-            fields = None
+        for label in labels:
+            if cells.count(label) != 1:  # it is a name, such as that of a prompt with several rollouts
+                continue
 
-        if not isinstance(fields, dict):
-            raise InputError(source, f"line {number}", line, "one JSON object per line")
-        yield number, fields
+            row = rows[cells.index(label)]
+            is_first_text = not any(other[row] and not other[row].isdecimal() for other in columns[:index])
+            is_first_cell = not any(other[row] for other in columns[:index])
+            is_last_row = row == len(table) - 1 and row > 0
+            if (is_first_cell and is_last_row) or any(map(partial(_holds_sum, row), columns if is_first_text else ())):
+                expected = "data, and no row of totals. Remove the row, or rename it if it is data"
+                raise InputError(table.source, f"line {table.lines[row]}", label, expected)
+
+
+def _holds_sum(row: int, column: Column) -> bool:
+    """Return whether a cell is the sum of at least two other numbers, which are all that its column has."""
+    numbers = np.nan_to_num(column.convert(_number_in, np.float64))
+    others = np.delete(numbers, row)
+    return np.count_nonzero(others) > 1 and math.isclose(numbers[row], others.sum(), rel_tol=1e-3)
 
 
 def parse_columns(text: str | None, fields: Sequence[str], example: str) -> dict[str, str]:

@@ -7,8 +7,12 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from allocenv.problems.budget.readers.questions import DETAIL_COLUMNS
 from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import InputError, one_line
+from allocenv.utils.files.columns import Table
+from allocenv.utils.files.graders import RESPONSE_COLUMNS
+from allocenv.utils.files.records import validate_not_nested
 from allocenv.utils.notes import Note, Weight
 
 OUTCOME_FIELDS = ("correct", "pass_rate", "rollouts", "reward")
@@ -25,6 +29,7 @@ TERM_SEPARATOR = "+"  # as in `--columns reward=math+code`
 # Column names in trainer logs
 PROMPT_TEXT_COLUMNS = ("prompt", "input")  # used by TRL and verl, respectively
 VERL_SOURCE_COLUMN = "data_source"
+VERL_ID_COLUMN = "uid"
 VERL_REWARD_COLUMN = "score"
 VERL_ACCURACY_COLUMN = "acc"  # correctness alone, without any penalties
 TRL_COLUMNS = ("step", "prompt", "completion", "advantage")  # its other columns are the reward functions
@@ -33,31 +38,40 @@ CORRECTNESS_PATTERN = re.compile("accura|(?<![a-z])acc(?![a-z])|correct|success|
 
 
 class LogHeader(NamedTuple):
-    """The columns shared by consecutive lines, and their mapping to fields. JSON lines may differ in their columns."""
+    """The columns of a table, and their mapping to fields. JSON lines may differ in their columns."""
 
     columns: list[str]
     column_of: dict[str, str]  # field -> column
     reward_terms: tuple[str, ...] = ()  # the columns whose sum is the reward, in place of a single column
     is_one_term_per_line: bool = False  # if the user has not asked for the sum, a line may fill only one of them
 
+    @property
+    def numeric_columns(self) -> list[str]:
+        """The columns from which numbers are read."""
+        columns = [column for field, column in self.column_of.items() if field not in ("prompt_id", "source")]
+        return [*columns, *self.reward_terms]
 
-def match_columns(source: str, line: int, columns: list[str], overrides: Mapping[str, str]) -> LogHeader:
-    """Decide which column each field is read from.
 
-    Args:
-        source: the file, for error messages.
-        line: the first line with these columns, for error messages.
-        columns: the column names in the file.
-        overrides: the field-to-column mapping from `--columns`.
+def known_columns(overrides: Mapping[str, str]) -> list[str]:
+    """Return the names of all columns that may be read, given the field-to-column mapping from `--columns`."""
+    trainer_columns = [*PROMPT_TEXT_COLUMNS, *TRL_COLUMNS, VERL_REWARD_COLUMN, VERL_ACCURACY_COLUMN, VERL_ID_COLUMN]
+    named_columns = [*overrides.values(), *overrides.get("reward", "").split(TERM_SEPARATOR)]
+    return [*FIELDS, *trainer_columns, *DETAIL_COLUMNS, *RESPONSE_COLUMNS, *filter(None, named_columns)]
+
+
+def match_columns(table: Table, overrides: Mapping[str, str]) -> LogHeader:
+    """Decide which column each field is read from, given the field-to-column mapping from `--columns`.
 
     Raises:
         InputError: the columns do not give a prompt id and one of the VALID_OUTCOME_SETS.
     """
+    source, line, columns = table.source, table.lines[0], list(table.columns)
     location = f"line {line}, columns"
     reward_terms = _named_reward_terms(columns, overrides)
     named_columns = [column for field, column in overrides.items() if field != "reward" or not reward_terms]
     for column in (*named_columns, *reward_terms):
         if column not in columns:
+            validate_not_nested(table)
             expected = f"{column}, which --columns names (a run keeps its own columns, unless you give others)"
             raise InputError(source, location, ", ".join(columns), expected)
 
@@ -78,6 +92,7 @@ def match_columns(source: str, line: int, columns: list[str], overrides: Mapping
         column_of["reward"] = TERM_SEPARATOR.join(reward_functions)
 
     if "prompt_id" not in column_of or _outcomes(column_of) not in VALID_OUTCOME_SETS:
+        validate_not_nested(table)
         found = f"its columns are {one_line(', '.join(columns), MAX_LISTED_CHARACTERS) or 'missing'}"
         raise InputError.saying(source, f"{found} (line {line}). {COLUMNS_TEMPLATE}")
     return LogHeader(columns, column_of, reward_terms or reward_functions, is_one_term_per_line=bool(reward_functions))

@@ -28,9 +28,7 @@ If a log has `acc` as well as a reward, `acc` is used, because the reward may in
 
 import os
 import re
-from collections import Counter, defaultdict
-from collections.abc import Hashable, Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Hashable, Mapping
 from typing import NamedTuple
 
 import numpy as np
@@ -41,20 +39,33 @@ from allocenv.problems.budget.readers.columns import (
     FIELDS,
     PROMPT_TEXT_COLUMNS,
     LogHeader,
+    known_columns,
     match_columns,
     reward_column_notes,
 )
 from allocenv.problems.budget.readers.correctness import RewardScale, summarise_groups
 from allocenv.problems.budget.readers.filters import FILTERED_LOG, seems_filtered
-from allocenv.problems.budget.readers.formats import read_lines
 from allocenv.problems.budget.readers.questions import QuestionFields, identity_of, merged_group_notes, name_questions
-from allocenv.problems.budget.readers.record import EMPTY_CELLS, LogRecord
-from allocenv.problems.budget.readers.repeats import GroupSummary, repeated_steps
+from allocenv.problems.budget.readers.repeats import repeated_steps
+from allocenv.problems.budget.readers.rows import (
+    MAX_MAGNITUDE,
+    LogRows,
+    read_counts,
+    read_groups,
+    read_numbers,
+    read_questions,
+    read_rewards,
+)
 from allocenv.problems.budget.readers.turns import with_turns_joined
+from allocenv.problems.budget.readers.visits import Visits, add_up, content_hashes, hash_rows
 from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import InputError, one_line
+from allocenv.utils.files.columns import EMPTY_CELLS, Table, distinct_rows
 from allocenv.utils.files.folders import list_data, validate_distinct
-from allocenv.utils.files.graders import GraderCheck, response_key
+from allocenv.utils.files.graders import NO_RESPONSE, GraderCheck, response_keys
+from allocenv.utils.files.io import read_content
+from allocenv.utils.files.numbers import with_plain_numbers
+from allocenv.utils.files.records import read_tables
 from allocenv.utils.files.tables import parse_columns
 from allocenv.utils.notes import Note, Weight
 
@@ -131,33 +142,8 @@ def read_history(path: str | os.PathLike[str], columns: str | None = None) -> Ro
     return reader.finish()
 
 
-class _VisitKey(NamedTuple):
-    """Lines with the same key belong to one visit."""
-
-    question: int
-    step: float
-    serial: int  # a unique number for each per-visit line in a log without steps; otherwise 0
-
-
-@dataclass
-class _Visit:
-    """The sums over the lines of one visit."""
-
-    rewards: list[float] = field(default_factory=list)  # from lines that describe one rollout
-    n_correct: float = 0.0  # from lines that describe a whole group
-    n_rollouts: int = 0  # from both
-    tokens: float = 0.0  # NaN if any line has none
-    lines: list[int] = field(default_factory=list)  # a hash of each one's outcome, length and response
-    responses: set[int] = field(default_factory=set)  # their hashes; empty if the log has none
-
-    def summary(self) -> GroupSummary:
-        is_mixed = 0 < self.n_correct < self.n_rollouts  # a single line may describe the whole group
-        n_distinct = len(self.responses) or max(len(set(self.lines)), 1 + is_mixed)
-        return GroupSummary(tuple(sorted(self.lines)), n_distinct)
-
-
 class _HistoryReader:
-    """Adds up the lines of one or more files by visit.
+    """Collects the rows of one or more files, and adds them up by visit.
 
     Args:
         source: the file or folder, for error messages.
@@ -168,159 +154,160 @@ class _HistoryReader:
         self.source = source
         self.overrides = overrides
 
+        self.files: list[LogRows] = []
         self.headers: list[LogHeader] = []
+        self.table_notes: list[Note] = []
         self.question_index: dict[QuestionFields, int] = {}
         self.source_of: dict[int, str] = {}  # by question; its first line decides
         self.has_steps: bool | None = None  # the first line decides
 
-        self.visits: dict[_VisitKey, _Visit] = {}
-        self.distinct_rewards: set[float] = set()
-        self.n_unscored_by_step: Counter[float] = Counter()
         self.model_by_step: dict[tuple[str, float], object] = {}  # for each column that names one
-
-        # Used to detect responses that are logged more than once
         self.grader_check = GraderCheck()
-        self.response_counts: Counter[tuple[int, float, int]] = Counter()  # by question, step and response
 
         # Used to detect fractions in the `correct` column
         self.max_correct: float | None = None
         self.fractional_count_error: InputError | None = None
 
     def read_file(self, file: str) -> Hashable:
-        """Add the lines of a file. Return a value that is equal for any file with the same lines, in any format."""
-        line_hashes = [hash(self._add(record)) for record in self._records(file)]
-        return hash(tuple(sorted(line_hashes))) if line_hashes else file
+        """Add the rows of a file. Return a value that is equal for any file with the same rows, in any format."""
+        tables = read_tables(file, read_content(file), known_columns(self.overrides))
+        tables = with_turns_joined(tables, self.overrides.get("tokens", "tokens"))
+        if not tables:
+            return file
+
+        by_line = np.argsort(np.concatenate([table.lines for table in tables]), kind="stable")
+        rows = LogRows.concatenate([self._read_table(table) for table in tables]).select(by_line)
+        self.files.append(rows)
+        return int(hash_rows(rows.question, rows.step, content_hashes(rows)).sum())
 
     def finish(self) -> RolloutHistory:
-        if not self.visits:
+        if all(np.isnan(rows.outcome).all() for rows in self.files):
             raise InputError(self.source, "file", "no visits", "at least one line with a prompt")
 
         questions = list(self.question_index)
         question_names, notes = name_questions(questions)
-        notes += self._drop_repeated_steps() + self._column_notes() + self._repetition_notes()
 
-        keys = list(self.visits)
-        if self.has_steps:
-            # Line order within a step is arbitrary, so prompts are sorted by name, with q2 before q10.
-            sort_keys = [(len(name), name) for name in question_names]
-            keys.sort(key=lambda key: (key.step, sort_keys[key.question]))
+        rows = LogRows.concatenate(self.files)
+        unscored_steps = rows.step[np.isnan(rows.outcome)]
+        rows = rows.select(~np.isnan(rows.outcome))
+        distinct_rewards = tuple(np.unique(rows.outcome[~rows.is_group]).tolist())
+        visits, visit_of = add_up(rows, bool(self.has_steps))
 
-        visits = [self.visits[key] for key in keys]
-        self._reject_group_means()
-        n_correct, reward_notes = _count_correct(visits)
-        n_rollouts = np.array([visit.n_rollouts for visit in visits], np.int64)
+        repeats = repeated_steps(visits)
+        if len(repeats):
+            found = f"{len(repeats):,} of the log's {len(np.unique(visits.step)):,} steps repeat the rollouts"
+            notes.append(Note(f"{found} of the step before, and are left out.", Weight.DETAIL))
+
+        order = np.flatnonzero(~np.isin(visits.step, repeats))
+        if self.has_steps:  # line order within a step is arbitrary
+            order = order[np.lexsort((_ranks(question_names)[visits.question[order]], visits.step[order]))]
+        visits = visits.select(order)
+
+        notes += self.table_notes + self._column_notes(visits, bool(distinct_rewards)) + _repetition_notes(rows)
+        self._reject_group_means(visits, distinct_rewards)
+        n_correct, reward_notes = _count_correct(rows, visit_of, order)
+        n_correct += visits.n_correct
         notes += reward_notes
-        if not reward_notes and seems_filtered(n_correct, n_rollouts):
+        if not reward_notes and seems_filtered(n_correct, visits.n_rollouts):
             notes.append(FILTERED_LOG)
 
         source_columns = {header.column_of["source"] for header in self.headers if "source" in header.column_of}
-        prompt_of: dict[int, int] = {}  # by question, in the order of first visits
-        prompts = [prompt_of.setdefault(key.question, len(prompt_of)) for key in keys]
+        first_visits, prompts = distinct_rows(visits.question)
+        question_of = visits.question[first_visits].tolist()  # by prompt
         return RolloutHistory(
-            ids=[question_names[question] for question in prompt_of],
-            identities=[identity_of(questions[question], source_columns) for question in prompt_of],
-            sources=[self.source_of[question] for question in prompt_of],
-            prompt=np.array(prompts, np.int64),
+            ids=[question_names[question] for question in question_of],
+            identities=[identity_of(questions[question], source_columns) for question in question_of],
+            sources=[self.source_of[question] for question in question_of],
+            prompt=prompts,
             correct=n_correct,
-            rollouts=n_rollouts,
-            tokens=np.nan_to_num([visit.tokens for visit in visits]).astype(np.int64),
-            step=np.array([key.step for key in keys]),
-            distinct_rewards=tuple(sorted(self.distinct_rewards)),
-            n_unscored=self.n_unscored_by_step.total(),
+            rollouts=visits.n_rollouts,
+            tokens=np.nan_to_num(visits.tokens).astype(np.int64),
+            step=visits.step,
+            distinct_rewards=distinct_rewards,
+            n_unscored=int(np.count_nonzero(~np.isin(unscored_steps, repeats))),
             has_steps=bool(self.has_steps),
             notes=tuple(notes),
         )
 
-    def _records(self, file: str) -> Iterator[LogRecord]:
-        columns = None
-        for line, cells in with_turns_joined(read_lines(file), self.overrides.get("tokens", "tokens")):
-            if cells.keys() != columns:
-                columns = cells.keys()
-                self.headers.append(match_columns(file, line, list(columns), self.overrides))
-            yield LogRecord(file, line, cells, self.headers[-1])
+    def _read_table(self, table: Table) -> LogRows:
+        header = match_columns(table, self.overrides)
+        table = with_plain_numbers(table, header.numeric_columns)
+        self.headers.append(header)
+        self.table_notes += table.notes
 
-    def _add(self, record: LogRecord) -> Hashable:
-        """Add a line to its visit, and return what it says."""
-        question = self.question_index.setdefault(record.question(), len(self.question_index))
-        step = self._read_step(record)
-        self._validate_one_model(record, step)
-        self.source_of.setdefault(question, str(record.fields["source"]) if record.has_value("source") else NO_SOURCE)
+        question = self._read_questions(table, header)
+        step = self._read_steps(table, header)
+        self._validate_one_model(table, step)
 
-        if "rollouts" in record.fields:
-            n_correct, n_rollouts = self._read_group(record)
-            key = _VisitKey(question, step, serial=0 if self.has_steps else len(self.visits) + 1)
-            visit = self.visits.setdefault(key, _Visit())
-            visit.n_correct += n_correct
-        else:
-            reward = record.reward()
-            if reward is None:
-                self.n_unscored_by_step[step] += 1
-                return question, step
-            self.distinct_rewards.add(reward)
-            n_correct, n_rollouts = reward, 1
-            visit = self.visits.setdefault(_VisitKey(question, step, serial=0), _Visit())
-            visit.rewards.append(reward)
+        is_group = "rollouts" in header.column_of
+        outcome, n_rollouts = self._read_groups(table, header) if is_group else (read_rewards(table, header), 1)
+        is_scored = ~np.isnan(outcome)
+        self.grader_check.validate(table.select(is_scored), question[is_scored], step[is_scored])
 
-        tokens = record.count("tokens") if record.has_value("tokens") else None
-        visit.n_rollouts += n_rollouts
-        visit.tokens += np.nan if tokens is None else tokens
+        token_column = header.column_of.get("tokens")
+        return LogRows(
+            question=question,
+            step=step,
+            is_group=np.full(len(table), is_group),
+            outcome=outcome,
+            rollouts=np.full(len(table), n_rollouts, np.int64),
+            tokens=read_counts(table, token_column, is_scored & table.column(token_column).is_filled()),
+            response=response_keys(table),
+        )
 
-        self.grader_check.validate(record.source, record.line, record.cells, group=(question, step))
-        if (response := response_key(record.cells)) is not None:
-            self.response_counts[question, step, response] += 1
-            visit.responses.add(response)
+    def _read_questions(self, table: Table, header: LogHeader) -> LongArray:
+        """Return each row's index into the questions of the whole log."""
+        questions, first_rows, index = read_questions(table, header)
+        numbers = [self.question_index.setdefault(question, len(self.question_index)) for question in questions]
 
-        # Python hashes -1 like -2, so the outcome is compared as text.
-        content = hash((repr(float(n_correct)), n_rollouts, tokens, response))
-        visit.lines.append(content)
-        return question, step, content
+        sources = table.select(first_rows).column(header.column_of.get("source")).tolist()
+        for number, source in zip(numbers, sources, strict=True):
+            self.source_of.setdefault(number, NO_SOURCE if source in EMPTY_CELLS else str(source))
+        return np.array(numbers, np.int64)[index]
 
-    def _drop_repeated_steps(self) -> list[Note]:
-        """Keep only the first step at which a generation was written, and return a note if there were others."""
-        groups_by_step: defaultdict[float, dict[int, GroupSummary]] = defaultdict(dict)
-        for key, visit in self.visits.items() if self.has_steps else ():
-            groups_by_step[key.step][key.question] = visit.summary()
-
-        repeats = repeated_steps(groups_by_step)
-        self.visits = {key: visit for key, visit in self.visits.items() if key.step not in repeats}
-        for step in repeats:
-            del self.n_unscored_by_step[step]
-
-        found = f"{len(repeats):,} of the log's {len(groups_by_step):,} steps repeat the rollouts of the step before"
-        return [Note(f"{found}, and are left out.", Weight.DETAIL)] if repeats else []
-
-    def _read_step(self, record: LogRecord) -> float:
-        has_step = record.has_value("step")
+    def _read_steps(self, table: Table, header: LogHeader) -> Array:
+        column = header.column_of.get("step", "step")
+        has_step = table.column(column).is_filled()
         if self.has_steps is None:
-            self.has_steps = has_step
+            self.has_steps = bool(has_step[0])
 
-        if has_step != self.has_steps:
-            value = record.fields["step"] if has_step else None
-            raise record.error("step", value, "a step on every line, or on none")
-        return record.step() if has_step else 0.0
+        if (has_step != self.has_steps).any():
+            row = int(np.argmax(has_step != self.has_steps))
+            value = table.column(column)[row] if has_step[row] else None
+            raise InputError(
+                table.source, f"line {table.lines[row]}, field step", value, "a step on every line, or on none"
+            )
+        return np.nan_to_num(read_numbers(table, column, -MAX_MAGNITUDE, MAX_MAGNITUDE, has_step))
 
-    def _validate_one_model(self, record: LogRecord, step: float) -> None:
+    def _validate_one_model(self, table: Table, step: Array) -> None:
         """Raise InputError if a step has several models. From step to step, a checkpoint may change its name."""
-        for column in filter(MODEL_COLUMN.fullmatch, record.cells):
-            model = record.cells[column]
-            if model not in EMPTY_CELLS and model != (first := self.model_by_step.setdefault((column, step), model)):
-                reason = "Several models would be read as one that is partly right, so keep only the lines of one model"
-                raise record.error(column, model, f"{one_line(str(first), 40)!r}, as earlier. {reason}")
+        for name in filter(MODEL_COLUMN.fullmatch, table.columns):
+            column = table.columns[name]
+            first_rows, _ = distinct_rows(step, column.codes)
+            for row in first_rows[column.is_filled()[first_rows]]:
+                if column[row] != (first := self.model_by_step.setdefault((name, step[row]), column[row])):
+                    reason = "Several models would be read as one that is partly right"
+                    expected = (
+                        f"{one_line(str(first), 40)!r}, as earlier. {reason}, so keep only the lines of one model"
+                    )
+                    raise table.error(row, name, expected)
 
-    def _read_group(self, record: LogRecord) -> tuple[float, int]:
-        """Return the correct and total rollouts of a line that describes a whole group."""
-        n_rollouts = record.count("rollouts")
-        n_correct = record.n_correct(n_rollouts)
+    def _read_groups(self, table: Table, header: LogHeader) -> tuple[Array, Array]:
+        """Return the correct and total rollouts of rows that describe whole groups."""
+        n_correct, n_rollouts = read_groups(table, header)
 
-        if "correct" in record.fields:
-            self.max_correct = max(self.max_correct or 0.0, n_correct)
-            if n_correct % 1 and n_rollouts > 1 and self.fractional_count_error is None:
+        if "correct" in header.column_of:
+            self.max_correct = max(self.max_correct or 0.0, n_correct.max())
+            fractional_rows = np.flatnonzero((n_correct % 1 > 0) & (n_rollouts > 1))
+            if len(fractional_rows) and self.fractional_count_error is None:
+                row = fractional_rows[0]
+                place = f"line {table.lines[row]}, field {header.column_of['correct']}"
                 expected = "the number of correct rollouts; fractions belong in a pass_rate column"
-                self.fractional_count_error = record.error("correct", n_correct, expected)
+                self.fractional_count_error = InputError(table.source, place, n_correct[row], expected)
 
         return n_correct, n_rollouts
 
-    def _column_notes(self) -> list[Note]:
+    def _column_notes(self, visits: Visits, has_rewards: bool) -> list[Note]:
         notes = []
         if "reward" not in self.overrides:
             notes += reward_column_notes(self.source, self.headers)
@@ -331,18 +318,12 @@ class _HistoryReader:
             text = f"All rollouts count as equally long. If {lengths[0]} is their length, add --columns {option}."
             notes.append(Note(text, Weight.DETAIL))
 
-        ids_are_texts = self.headers[0].column_of["prompt_id"] in PROMPT_TEXT_COLUMNS
-        if ids_are_texts and self.has_steps and self.distinct_rewards:
-            notes += merged_group_notes([visit.n_rollouts for visit in self.visits.values()])
+        ids_are_texts = header.column_of["prompt_id"] in PROMPT_TEXT_COLUMNS
+        if ids_are_texts and self.has_steps and has_rewards:
+            notes += merged_group_notes(visits.n_rollouts.tolist())
         return notes
 
-    def _repetition_notes(self) -> list[Note]:
-        distinct_responses = {response for _, _, response in self.response_counts}
-        if len(distinct_responses) < MIN_DISTINCT_RESPONSES or min(self.response_counts.values()) == 1:
-            return []
-        return [REPEATED_RESPONSES]
-
-    def _reject_group_means(self) -> None:
+    def _reject_group_means(self, visits: Visits, distinct_rewards: tuple[float, ...]) -> None:
         """Raise InputError if the correct counts or per-rollout rewards look like group means."""
         if self.max_correct is not None:
             # Summed partial credit is fractional too, but it would exceed 1 somewhere.
@@ -350,18 +331,37 @@ class _HistoryReader:
                 raise self.fractional_count_error
             return
 
-        if all(visit.n_rollouts == 1 for visit in self.visits.values()) and len(self.distinct_rewards) > 2:
+        if (visits.n_rollouts == 1).all() and len(distinct_rewards) > 2:
             expected = "one reward per rollout; group means belong in a pass_rate column, with a rollouts column"
             raise InputError(self.source, "field reward", "a single graded reward per prompt and step", expected)
 
 
-def _count_correct(visits: list[_Visit]) -> tuple[Array, list[Note]]:
-    """Return the correct rollouts of each visit, [G], and a caution if the rewards do not show them."""
-    rewards = np.array([reward for visit in visits for reward in visit.rewards])
-    visit_of = np.repeat(np.arange(len(visits)), [len(visit.rewards) for visit in visits])
-    groups = summarise_groups(rewards, visit_of, len(visits))
+def _ranks(names: list[str]) -> LongArray:
+    """Return the place of each name in their order, in which q2 comes before q10."""
+    return np.argsort(sorted(range(len(names)), key=lambda index: (len(names[index]), names[index])))
+
+
+def _repetition_notes(rows: LogRows) -> list[Note]:
+    rows = rows.select(rows.response != NO_RESPONSE)
+    _, counts = np.unique(hash_rows(rows.question, rows.step, rows.response), return_counts=True)
+    if len(counts) == 0 or counts.min() == 1 or len(np.unique(rows.response)) < MIN_DISTINCT_RESPONSES:
+        return []
+    return [REPEATED_RESPONSES]
+
+
+def _count_correct(rows: LogRows, visit_of: LongArray, order: LongArray) -> tuple[Array, list[Note]]:
+    """Return the correct ones among the single rollouts of each visit, and a caution if the rewards do not show them.
+
+    Args:
+        rows: the log's rows.
+        visit_of: the visit of each row.
+        order: the visits that are kept, in their final order, [G].
+    """
+    is_rollout = ~rows.is_group
+    all_groups = summarise_groups(rows.outcome[is_rollout], visit_of[is_rollout], int(visit_of.max()) + 1)
+    groups = all_groups._make(array[order] for array in all_groups)
 
     scale = RewardScale()
-    scale.add(groups, is_new=np.ones(len(visits), bool))
-    n_correct, _ = scale.count_correct(groups, solved=np.zeros(len(visits)))
-    return n_correct + [visit.n_correct for visit in visits], [NOISY_REWARDS] if scale.is_noisy() else []
+    scale.add(groups, is_new=np.ones(len(order), bool))
+    n_correct, _ = scale.count_correct(groups, solved=np.zeros(len(order)))
+    return n_correct, [NOISY_REWARDS] if scale.is_noisy() else []

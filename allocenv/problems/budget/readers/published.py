@@ -15,8 +15,8 @@ from allocenv.core import BoolArray, LongArray
 from allocenv.problems.budget.readers.history import NO_SOURCE, RolloutHistory
 from allocenv.problems.budget.reward import GRPO_GROUP
 from allocenv.utils.errors import InputError
-from allocenv.utils.files.io import read_text
-from allocenv.utils.files.tables import read_records
+from allocenv.utils.files.io import read_content, read_text
+from allocenv.utils.files.tables import read_table
 
 SAMPLE_COLUMNS = np.dtype(
     [
@@ -43,7 +43,7 @@ def read_grpo_run(path: Path) -> RolloutHistory:
     Raises:
         InputError: the file has another format.
     """
-    records = [cells for _, cells in read_records(str(path), read_text(path))]
+    records = [cells for _, cells in read_table(str(path), read_content(path), ["problem_id"]).records()]
     try:
         ids = [cells["problem_id"] for cells in records]
         visits = sorted(

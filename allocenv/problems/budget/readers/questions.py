@@ -4,7 +4,7 @@ Trainers log the text of a prompt, not its id. Different questions can share a t
 """
 
 from collections import Counter
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Sequence
 from typing import NamedTuple, TypeAlias
 
 from allocenv.utils.notes import Note, Weight
@@ -20,12 +20,6 @@ class QuestionFields(NamedTuple):
 
     name: str  # the prompt's id or text
     details: Details
-
-
-def question_details(cells: Mapping[str, object], source_column: str | None) -> Details:
-    """Return a line's non-empty DETAIL_COLUMNS, and its source, since each data set may count its ids from 0."""
-    columns = DETAIL_COLUMNS if source_column is None else dict.fromkeys([*DETAIL_COLUMNS, source_column])
-    return tuple((column, repr(cells[column])) for column in columns if cells.get(column) not in (None, ""))
 
 
 def identity_of(question: QuestionFields, source_columns: Container[str]) -> str:

@@ -6,22 +6,33 @@ Source: https://github.com/verl-project/verl/pull/6227
 import re
 from collections import defaultdict
 from collections.abc import Mapping
+from heapq import merge
+from operator import itemgetter
 from typing import TypeAlias
 
-from allocenv.problems.budget.readers.columns import PROMPT_TEXT_COLUMNS
-from allocenv.problems.budget.readers.formats import Lines
+from allocenv.problems.budget.readers.columns import PROMPT_TEXT_COLUMNS, VERL_ID_COLUMN
+from allocenv.utils.files.columns import Table
+from allocenv.utils.files.records import Records, to_tables
 
-ID_COLUMN = "uid"
 _TURN_ID = re.compile(r"(?P<prompt>[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})_(?P<rollout>[0-9]+)_(?P<turn>[0-9]+)")
 
 _Line: TypeAlias = tuple[int, Mapping[str, object]]
 
 
-def with_turns_joined(lines: Lines, tokens_column: str) -> Lines:
-    """Yield one line for each rollout of a file. Lines without verl's kind of `uid` pass unchanged."""
+def with_turns_joined(tables: list[Table], tokens_column: str) -> list[Table]:
+    """Return the tables of a file with one row for each rollout. Rows without verl's kind of `uid` stay as they are."""
+    ids = (str(cell) for table in tables for cell in table.column(VERL_ID_COLUMN).values)
+    if not any(map(_TURN_ID.fullmatch, ids)):
+        return tables
+
+    lines = merge(*(table.records() for table in tables), key=itemgetter(0))
+    return to_tables(tables[0].source, _rollouts(lines, tokens_column), fields=())
+
+
+def _rollouts(lines: Records, tokens_column: str) -> Records:
     turns_by_rollout: defaultdict[tuple[str, str, str], dict[int, _Line]] = defaultdict(dict)
     for line, cells in lines:
-        if match := _TURN_ID.fullmatch(str(cells.get(ID_COLUMN))):
+        if match := _TURN_ID.fullmatch(str(cells.get(VERL_ID_COLUMN))):
             rollout = (str(cells.get("step")), match["prompt"], match["rollout"])
             turns_by_rollout[rollout][int(match["turn"])] = line, cells
         else:
@@ -29,7 +40,7 @@ def with_turns_joined(lines: Lines, tokens_column: str) -> Lines:
 
     for (_, prompt, _), turns in turns_by_rollout.items():
         line, _ = turns[max(turns)]
-        yield line, _joined([turns[turn][1] for turn in sorted(turns)], tokens_column) | {ID_COLUMN: prompt}
+        yield line, _joined([turns[turn][1] for turn in sorted(turns)], tokens_column) | {VERL_ID_COLUMN: prompt}
 
 
 def _joined(turns: list[Mapping[str, object]], tokens_column: str) -> dict[str, object]:

@@ -2,9 +2,10 @@
 
 from collections.abc import Sequence
 
-from allocenv.problems.missions.readers.records import PARTS_PER_UNIT, MissionRecord
+from allocenv.problems.missions.readers.records import AMOUNT_FIELDS, PARTS_PER_UNIT, MissionRecord
 from allocenv.problems.missions.readers.unknown_fields import looks_misspelt, suggestion_suffix
 from allocenv.problems.missions.readers.values import PositionalAmounts
+from allocenv.utils.files.headers import plain_name
 
 MAX_AMOUNT = 10**8  # the largest ability amount; keeps fleet totals well within an int32
 
@@ -19,6 +20,7 @@ def align_abilities(entities: Sequence[MissionRecord], tasks: Sequence[MissionRe
     Raises:
         InputError: a name is misspelt, a list has the wrong length, or an amount is out of range.
     """
+    _unify_spellings([*entities, *tasks])
     if not any("abilities" in entity.given_fields for entity in entities):
         _give_all_abilities(entities, tasks)
     entity_abilities = _entity_ability_names(entities)
@@ -69,6 +71,20 @@ def add_anyone_ability(
     while unique_name in names:  # the file has its own ability of this name
         unique_name += "_"
     return (*names, unique_name)
+
+
+def _unify_spellings(records: Sequence[MissionRecord]) -> None:
+    """Give each ability its first spelling. Spellings that occur together in one list remain different abilities."""
+    all_amounts = [record.values[name] for record in records for name in AMOUNT_FIELDS if record.values.get(name)]
+    lists = dict.fromkeys(map(tuple, all_amounts))
+    distinct_names = {name for names in lists if len(set(map(plain_name, names))) < len(names) for name in names}
+
+    first_spellings: dict[str, str] = {}
+    spelling_of = {name: first_spellings.setdefault(plain_name(name), name) for names in lists for name in names}
+    for amounts in all_amounts:
+        items = [(name if name in distinct_names else spelling_of[name], amount) for name, amount in amounts.items()]
+        amounts.clear()
+        amounts.update(items)
 
 
 def _give_all_abilities(entities: Sequence[MissionRecord], tasks: Sequence[MissionRecord]) -> None:

@@ -23,22 +23,26 @@ from allocenv.problems.missions.readers.fields import (
 from allocenv.problems.missions.readers.records import MissionFile, MissionRecord
 from allocenv.problems.missions.readers.tables import (
     ENTITY_TABLE,
-    MAX_RECORDS,
     TASK_TABLE,
     output_separator,
-    read_table,
+    read_mission_table,
+    to_objects,
 )
 from allocenv.problems.missions.readers.unknown_fields import find_field, is_custom_field, validate_carried
 from allocenv.problems.missions.readers.values import is_clock_time, parse_duration, parse_time, parse_window
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.io import read_text
+from allocenv.utils.limits import MISSION_PLACES, Limit, validate_size
 
 MAX_LONGITUDE = 180
 MAX_LATITUDE = 90
 
 
 def read_mission_file(
-    path: str | os.PathLike[str], tasks: str | os.PathLike[str] | None = None, carry: Sequence[str] = ()
+    path: str | os.PathLike[str],
+    tasks: str | os.PathLike[str] | None = None,
+    carry: Sequence[str] = (),
+    limit: Limit = MISSION_PLACES,
 ) -> MissionFile:
     """Read and validate a mission.
 
@@ -47,25 +51,28 @@ def read_mission_file(
         tasks: the table of tasks, if `path` is a table.
         carry: the names of extra fields to accept and ignore when planning; those on tasks are copied to plan.csv.
             A JSON mission can list more in its own `carry` setting.
+        limit: on the number of tasks and entities.
 
     Raises:
         InputError: a field is invalid. The message names the file, the record, the field and the expected value.
     """
     source = os.fspath(path)
     if tasks is None:
-        return parse_mission(source, read_json(source), carry)
+        return parse_mission(source, read_json(source), carry, limit)
 
     task_source = os.fspath(tasks)
-    entity_text = read_text(source)
-    task_text = read_text(task_source)
+    entity_table = read_mission_table(source, ENTITY_TABLE, carry)
+    task_table = read_mission_table(task_source, TASK_TABLE, carry)
+    validate_size(task_source, len(entity_table) + len(task_table), limit)
 
     parser = _MissionParser(name=Path(task_source).stem)
     parser.settings["carry"] = carry
-    entity_records = parser.parse_records(source, read_table(source, entity_text, ENTITY_TABLE), ENTITY_FIELDS)
-    task_records = parser.parse_records(task_source, read_table(task_source, task_text, TASK_TABLE), TASK_FIELDS)
+    entity_records = parser.parse_records(source, to_objects(entity_table, ENTITY_TABLE), ENTITY_FIELDS)
+    task_records = parser.parse_records(task_source, to_objects(task_table, TASK_TABLE), TASK_FIELDS)
 
     file = parser.finish(source, entity_records, task_records)
-    file.separator = output_separator(task_text)
+    file.separator = output_separator(task_table)
+    file.notes = (*entity_table.notes, *task_table.notes)
     return file
 
 
@@ -92,10 +99,15 @@ def read_json(source: str) -> Any:
         raise InputError(source, "content", "deeply nested", "JSON") from None
 
 
-def parse_mission(source: str, content: object, carry: Sequence[str] = ()) -> MissionFile:
+def parse_mission(
+    source: str, content: object, carry: Sequence[str] = (), limit: Limit = MISSION_PLACES
+) -> MissionFile:
     """Validate the content of a JSON mission, like `read_mission_file`."""
     if not isinstance(content, dict):
         raise InputError(source, "content", type(content).__name__, "an object with entities and tasks")
+
+    lists = [content.get(key) for key in ("entities", "tasks")]
+    validate_size(source, sum(len(items) for items in lists if isinstance(items, list)), limit)
 
     parser = _MissionParser(name=Path(source).stem)
     parser.parse_settings(source, content)
@@ -109,11 +121,8 @@ def parse_mission(source: str, content: object, carry: Sequence[str] = ()) -> Mi
 def _listed_objects(source: str, content: Mapping[str, object], key: str) -> dict[str, object]:
     """Return the items of the list `content[key]`, keyed by their location, such as `tasks[3]`."""
     items = content.get(key)
-    expected = f"a list of 1 to {MAX_RECORDS}"
-    if not isinstance(items, list):
-        raise InputError(source, key, items, expected)
-    if not 1 <= len(items) <= MAX_RECORDS:
-        raise InputError(source, key, len(items), expected)
+    if not isinstance(items, list) or not items:
+        raise InputError(source, key, items, "a list of 1 or more")
     return {f"{key}[{index}]": item for index, item in enumerate(items)}
 
 

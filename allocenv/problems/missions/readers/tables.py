@@ -4,7 +4,7 @@ Lists are separated by semicolons (`0;240`). Amounts are in the columns `ability
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -12,11 +12,13 @@ from typing import Any, NamedTuple
 from allocenv.problems.missions.readers.fields import ENTITY_FIELDS, LONLAT_ALIASES, TASK_FIELDS, FieldSpec
 from allocenv.problems.missions.readers.values import parse_amount, parse_amounts, parse_names, parse_text, parse_window
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.columns import Table
 from allocenv.utils.files.compressed import COMPRESSION_SUFFIXES
-from allocenv.utils.files.io import read_text
-from allocenv.utils.files.tables import read_cells, read_records, separator_of, with_decimal_point
+from allocenv.utils.files.headers import is_among
+from allocenv.utils.files.io import open_text, read_content, read_text
+from allocenv.utils.files.numbers import plain_number, with_plain_numbers
+from allocenv.utils.files.tables import HEAD_CHARACTERS, read_table
 
-MAX_RECORDS = 100_000
 TABLE_SUFFIXES = (".csv", ".tsv", ".txt")
 
 _NUMBER = re.compile(r"[\d.,]+")
@@ -42,38 +44,41 @@ def is_table(path: Path) -> bool:
     uncompressed = path.with_suffix("") if path.suffix.lower() in COMPRESSION_SUFFIXES else path
     if uncompressed.suffix.lower() not in TABLE_SUFFIXES:
         return False
-    return not (path.is_file() and read_text(path).lstrip().startswith("{"))
+    if not path.is_file():
+        return True
+    with open_text(str(path), read_content(path)) as text:
+        return not text.read(HEAD_CHARACTERS).lstrip().startswith("{")
 
 
-def read_table(source: str, text: str, kind: TableKind) -> dict[str, dict[str, Any]]:
-    """Return an object for each line of the table, keyed by its location, such as `line 2`.
+def read_mission_table(source: str, kind: TableKind, carry: Sequence[str]) -> Table:
+    """Return the table in a file, with plain numbers. Raises InputError if it is malformed or empty."""
+    fields = (*carry, *kind.fields, *LONLAT_ALIASES)
+    is_listed = is_among(fields)
 
-    Raises:
-        InputError: the table is malformed, empty or too long.
-    """
-    header_line, _ = next(read_cells(source, text), (1, []))
-    parser = _LineParser(source, kind, header_line, has_decimal_comma=separator_of(text) != ",")
+    def is_field(name: str) -> bool:
+        return is_listed(name) or _AMOUNT_COLUMN.fullmatch(name) is not None
 
-    objects = {}
-    for line, cells in read_records(source, text, as_written=True):
-        where = f"line {line}"
-        objects[where] = parser.parse(where, cells)
-        if len(objects) > MAX_RECORDS:
-            raise InputError(source, where, f"more than {MAX_RECORDS} rows", f"at most {MAX_RECORDS}")
-
-    if not objects:
+    table = read_table(source, read_content(source), fields, is_field)
+    if len(table) == 0:
         raise InputError(source, "rows", 0, "at least one")
-    return objects
+
+    numbers = [name for name, field in kind.fields.items() if field.parse not in (parse_text, parse_names)]
+    return with_plain_numbers(table, [*numbers, *LONLAT_ALIASES, *filter(_AMOUNT_COLUMN.fullmatch, table.columns)])
 
 
-def output_separator(text: str) -> str:
+def to_objects(table: Table, kind: TableKind) -> dict[str, dict[str, Any]]:
+    """Return an object for each row of the table, keyed by its location, such as `line 2`. Raises InputError."""
+    parser = _LineParser(table.source, kind, table.header_line, has_decimal_comma=table.separator != ",")
+    return {f"line {line}": parser.parse(f"line {line}", cells) for line, cells in table.records()}
+
+
+def output_separator(table: Table) -> str:
     """Return a plan.csv separator that suits the spreadsheet program that wrote this table."""
-    separator = separator_of(text)
-    if separator != "\t":
-        return separator
+    if table.separator in (",", ";"):
+        return table.separator
 
     # Spreadsheets do not split a .csv at tabs. Where the decimal mark is a comma, they split it at semicolons.
-    return ";" if re.search(r"\d,\d", text) else ","
+    return ";" if re.search(r"\d,\d", read_text(table.source)) else ","
 
 
 @dataclass(frozen=True)
@@ -93,7 +98,7 @@ class _LineParser:
             if amount_column:
                 self._add_amount(content, where, amount_column, cell)
             else:
-                self._add_field(content, column, cell)
+                self._add_field(content, where, column, cell)
         return content
 
     def _add_amount(self, content: dict[str, Any], where: str, amount_column: re.Match[str], cell: str) -> None:
@@ -110,18 +115,20 @@ class _LineParser:
         if ability in amounts:
             raise self._header_error(column, f"only one column for {ability!r} in `{field_name}`")
 
-        amounts[ability] = parse_amount(self.source, f"{where}, {column}", self._normalise_decimal(cell) or 0)
+        amounts[ability] = parse_amount(self.source, f"{where}, {column}", cell or 0)
 
-    def _add_field(self, content: dict[str, Any], column: str, cell: str) -> None:
+    def _add_field(self, content: dict[str, Any], where: str, column: str, cell: str) -> None:
         """Add the cell of any other column to `content`, unless it is empty."""
-        lowercase_name = column.lower()
-        field = self.kind.fields.get(LONLAT_ALIASES.get(lowercase_name, lowercase_name))
-        name = column if field is None else lowercase_name  # unknown columns keep their capitalisation
-        if name in content:
+        if column in content:
             raise self._header_error(column, "each column once")
+        if not cell:
+            return
 
-        if cell:
-            content[name] = self._cell_value(cell, field)
+        field = self.kind.fields.get(LONLAT_ALIASES.get(column, column))
+        content[column] = self._cell_value(cell, field)
+        if field is not None and field.parse is parse_amounts and any("," in item for item in content[column]):
+            expected = "names without commas, separated by semicolons"  # it may be one name, or two
+            raise InputError(self.source, f"{where}, {column}", cell, expected)
 
     def _cell_value(self, cell: str, field: FieldSpec | None) -> str | list[str]:
         """Return the cell in the form that the field's parser expects."""
@@ -133,10 +140,10 @@ class _LineParser:
             return [self._normalise_decimal(item) for item in _split_list(cell)]
         if field.parse is parse_window:
             return _NUMBER.sub(lambda number: self._normalise_decimal(number[0]), cell)
-        return self._normalise_decimal(cell)
+        return cell
 
     def _normalise_decimal(self, text: str) -> str:
-        return with_decimal_point(text) if self.has_decimal_comma else text
+        return plain_number(text) if self.has_decimal_comma else text
 
     def _header_error(self, column: str, expected: str) -> InputError:
         return InputError(self.source, f"line {self.header_line}, column", column, expected)

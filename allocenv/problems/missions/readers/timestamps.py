@@ -38,7 +38,7 @@ def time_origin(file: MissionFile, horizon: float | None, travel_times: Array) -
         raise InputError(file.source, "times", f"{min(times):.0f}", expected)
 
     # An entity without a shift can leave early enough to be anywhere when the first task opens.
-    head_start = 0.0 if all(shift_starts) else float(travel_times[travel_times < float("inf")].max(initial=0.0))
+    head_start = 0.0 if all(shift_starts) else float(travel_times.max(initial=0.0, where=travel_times < float("inf")))
     return max(float(min(starts)) - head_start, 0.0)
 
 

@@ -20,6 +20,7 @@ MAX_KM_PER_MINUTE = 5.0
 MAX_HOURS = 48.0
 
 MAX_LISTED_IDS = 3
+BLOCK_ROWS = 64  # of the matrix are computed at once, so that the intermediate arrays stay small
 
 
 def travel_matrix(
@@ -95,10 +96,13 @@ def _from_coordinates(
 
     if is_geographic:
         notes += _speed_notes(file, settings)
-        distances = _great_circle_distances(xy) * settings.get("road_factor", ROAD_FACTOR)
-    else:
-        distances = np.linalg.norm(xy[:, None] - xy[None], axis=2) * settings.get("road_factor", 1.0)
-    return distances / speed, notes + _position_notes(records)
+    distances = _great_circle_distances if is_geographic else _straight_distances
+    road_factor = settings.get("road_factor", ROAD_FACTOR if is_geographic else 1.0)
+
+    times = np.empty((len(xy), len(xy)))
+    for start in range(0, len(xy), BLOCK_ROWS):
+        times[start : start + BLOCK_ROWS] = distances(xy[start : start + BLOCK_ROWS], xy) * road_factor / speed
+    return times, notes + _position_notes(records)
 
 
 def _speed_notes(file: MissionFile, settings: Mapping[str, Any]) -> list[Note]:
@@ -135,11 +139,18 @@ def _looks_geographic(xy: Array) -> bool:
     return bool(in_range and mostly_fractional and extent > 0 and np.hypot(*centre) > GEOGRAPHIC_RATIO * extent)
 
 
-def _great_circle_distances(lonlat: Array) -> Array:
-    """Return the distances [n, n] in km between points [n, 2] in degrees, by the haversine formula."""
-    lon, lat = np.radians(lonlat).T
-    lat_term = np.sin((lat[:, None] - lat) / 2) ** 2
-    lon_term = np.cos(lat)[:, None] * np.cos(lat) * np.sin((lon[:, None] - lon) / 2) ** 2
+def _straight_distances(origins: Array, targets: Array) -> Array:
+    """Return the distances [m, n] from points [m, 2] to points [n, 2]."""
+    distances: Array = np.sqrt((origins[:, :1] - targets[:, 0]) ** 2 + (origins[:, 1:] - targets[:, 1]) ** 2)
+    return distances
+
+
+def _great_circle_distances(origins: Array, targets: Array) -> Array:
+    """Return the distances [m, n] in km from points [m, 2] to points [n, 2] in degrees, by the haversine formula."""
+    origin_lon, origin_lat = np.radians(origins).T[:, :, None]
+    lon, lat = np.radians(targets).T
+    lat_term = np.sin((origin_lat - lat) / 2) ** 2
+    lon_term = np.cos(origin_lat) * np.cos(lat) * np.sin((origin_lon - lon) / 2) ** 2
 
     distances: Array = 2 * EARTH_RADIUS_KM * np.arcsin(np.sqrt(np.clip(lat_term + lon_term, 0, 1)))
     return distances

@@ -71,7 +71,7 @@ class TraceColumns(NamedTuple):
     required_value: str = ""  # of the column `only`
     separator: str = ","  # a space stands for any run of spaces and tabs
     reject_extra_fields: bool = False
-    header_lines: int | None = None  # the number of lines before the first request; None to detect a header
+    header_lines: int = 0  # the number of lines before the first request
     n_expected_words: int = 0  # words per line, used to detect process names that contain spaces; 0 disables this
     footer: bytes = b""  # the tracing tool's closing message, which is ignored
     is_time_of_day: bool = False  # whether the times are like 09:14:59.506

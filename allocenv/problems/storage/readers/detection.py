@@ -1,21 +1,24 @@
 """Detection of a trace file's format from its name and its first bytes."""
 
-from itertools import pairwise
+import math
+from itertools import dropwhile, pairwise
 
 from allocenv.problems.storage.readers.blktrace import detect_byte_order
 from allocenv.problems.storage.readers.columns import OPERATION_WORDS, SKIPPED
 from allocenv.problems.storage.readers.exports import detect_export
-from allocenv.problems.storage.readers.files import read_head, uncompressed_name
+from allocenv.problems.storage.readers.files import read_first_lines, read_head, uncompressed_name
 from allocenv.problems.storage.readers.headers import guess_columns, is_irrelevant
 from allocenv.problems.storage.readers.layouts import LAYOUT_NAMES, detect_layout
-from allocenv.problems.storage.readers.notation import parse_float
+from allocenv.problems.storage.readers.notation import parse_float, readings
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES
 from allocenv.problems.storage.readers.records import detect_vscsi_version
-from allocenv.problems.storage.readers.sampling import SAMPLE_LINES
+from allocenv.problems.storage.readers.sampling import SAMPLE_LINES, read_sample
 from allocenv.problems.storage.readers.text import MSR, SPC, table_columns
 from allocenv.problems.storage.readers.time_order import MAX_DECREASE_FRACTION
 from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.headers import n_filled, plain_name
+from allocenv.utils.files.io import encoding_of
 
 IOLOG_HEADERS = {"fio version 2 iolog": "fio_iolog2", "fio version 3 iolog": "fio_iolog3"}
 OPERATION_COLUMN = 3  # in both MSR and SPC
@@ -44,8 +47,7 @@ def detect_format(path: str) -> str:
         f"(--format {'|'.join(LAYOUT_NAMES)}), or describe it with --columns (see --help)"
     )
     if _is_text(head):
-        text = head.decode("utf-8-sig", "replace")
-        if text_format := detect_layout(path) or _detect_text_format(text) or detect_export(path):
+        if text_format := detect_layout(path) or _detect_text_format(path) or detect_export(path):
             return text_format
 
         guess = guess_columns(path)
@@ -68,7 +70,7 @@ def detect_format(path: str) -> str:
 
 
 def _is_text(head: bytes) -> bool:
-    return b"\0" not in head
+    return "\0" not in head.decode(encoding_of(head), "replace")
 
 
 def _detect_binary_format(name: str, head: bytes) -> str | None:
@@ -88,43 +90,36 @@ def _detect_binary_format(name: str, head: bytes) -> str | None:
     return "vscsi1" if has_vscsi_suffix else None
 
 
-def _detect_text_format(text: str) -> str | None:
-    lines = [line.strip() for line in text.splitlines() if line.strip() and not line.startswith("#")]
-    lines = lines[:SAMPLE_LINES]
-    if not lines:
-        return None
+def _detect_text_format(path: str) -> str | None:
+    lines = [line.strip() for line in read_first_lines(path) if line.strip() and not line.startswith("#")]
+    if lines and lines[0].startswith("fio version"):
+        return IOLOG_HEADERS.get(lines[0])
 
-    first_line = lines[0]
-    if first_line.startswith("fio version"):
-        return IOLOG_HEADERS.get(first_line)
-
-    if columns := table_columns(first_line):
+    if columns := table_columns(path):
         skipped_names = [name for name, role in zip(columns.names, columns.roles, strict=True) if role == SKIPPED]
         return "table" if all(map(is_irrelevant, skipped_names)) else None
 
-    has_header = len(lines) > 1 and not any(character.isdigit() for character in first_line)
-    if not has_header:
-        return _detect_from_requests(lines)
+    sample = read_sample(path)
+    if sample.separator == " " or not sample.rows:
+        return "blkparse" if any(_looks_like_blkparse(line.split()) for line in lines[:SAMPLE_LINES]) else None
 
-    names = _comma_separated_fields(first_line)
-    is_msr_header = names == [name.lower() for name in MSR.names]
-    if len(names) > 1 and not is_msr_header:
+    names = [plain_name(name) for name in sample.names if name]
+    is_header = len(names) > max(1, n_filled(sample.rows[0]) // 2) and not names[0].startswith("#")
+    if is_header and names != [plain_name(name) for name in MSR.names]:
         return None  # the header describes the columns better than their content does
-    return _detect_from_requests(lines[1:])
+    return _detect_from_requests([[field.lower() for field in row] for row in sample.rows])
 
 
-def _detect_from_requests(lines: list[str]) -> str | None:
-    """Return the format that the first recognisable line suggests. Earlier lines may be damaged."""
-    for line in lines:
-        fields = _comma_separated_fields(line)
+def _detect_from_requests(rows: list[list[str]]) -> str | None:
+    """Return the format that the first recognisable row suggests. Earlier rows may be damaged."""
+    for row in rows:
+        fields = list(dropwhile("".__eq__, reversed(row)))[::-1]  # without empty columns at the end
         if _looks_like_msr(fields):
-            return "msr" if _holds_sizes_in_bytes(lines, MSR.roles.index("size")) else None
+            return "msr" if _holds_sizes_in_bytes(rows, MSR.roles.index("size")) else None
         if _looks_like_spc(fields):
-            return "spc" if _is_plausible_spc(lines) else None
+            return "spc" if _is_plausible_spc(rows) else None
         if len(fields) == 3 and _operation_column(fields) == 2:
-            return "sibyl" if _is_plausible_sibyl(lines) else None
-        if _looks_like_blkparse(line.split()):
-            return "blkparse"
+            return "sibyl" if _is_plausible_sibyl(rows) else None
     return None
 
 
@@ -149,29 +144,29 @@ def _operation_column(fields: list[str]) -> int | None:
     return next((index for index, field in enumerate(fields) if field in OPERATION_WORDS), None)
 
 
-def _comma_separated_fields(line: str) -> list[str]:
-    return [field.strip().lower() for field in line.split(",")]
+def _whole_number(field: str) -> float:
+    """Return a count of bytes or sectors, in which a mark separates thousands; NaN if the field is no number."""
+    return max(readings(field).values(), default=math.nan)
 
 
-def _holds_sizes_in_bytes(lines: list[str], column: int) -> bool:
+def _holds_sizes_in_bytes(rows: list[list[str]], column: int) -> bool:
     """Return whether most numbers in the column are positive multiples of a sector."""
-    sizes = [parse_float(line.split(",")[column]) for line in lines if line.count(",") >= column]
+    sizes = [_whole_number(row[column]) for row in rows if len(row) > column]
     n_whole_sectors = sum(size > 0 and size % SECTOR_BYTES == 0 for size in sizes)
     return n_whole_sectors > len(sizes) / 2
 
 
-def _is_plausible_sibyl(lines: list[str]) -> bool:
+def _is_plausible_sibyl(rows: list[list[str]]) -> bool:
     """Return whether the first two columns are in bytes, and the first, as offsets do, reaches further."""
-    if not (_holds_sizes_in_bytes(lines, 0) and _holds_sizes_in_bytes(lines, 1)):
+    if not (_holds_sizes_in_bytes(rows, 0) and _holds_sizes_in_bytes(rows, 1)):
         return False
 
-    rows = [line.split(",") for line in lines if "," in line]
-    return sum(parse_float(row[0]) > parse_float(row[1]) for row in rows) > len(rows) / 2
+    rows = [row for row in rows if len(row) > 1]
+    return sum(_whole_number(row[0]) > _whole_number(row[1]) for row in rows) > len(rows) / 2
 
 
-def _is_plausible_spc(lines: list[str]) -> bool:
+def _is_plausible_spc(rows: list[list[str]]) -> bool:
     """Return whether offsets are in sectors, sizes are in bytes, and the last column is a running clock."""
-    rows = [line.split(",") for line in lines]
     rows = [row for row in rows if len(row) >= len(SPC.roles)]
     times = [parse_float(row[SPC.roles.index("time")]) for row in rows]
     offsets = [parse_float(row[SPC.roles.index("offset")]) for row in rows]
@@ -180,4 +175,4 @@ def _is_plausible_spc(lines: list[str]) -> bool:
     is_constant = len(times) > 2 and len(set(times)) == 1
     looks_like_clock = n_decreases <= MAX_DECREASE_FRACTION * len(times) and not is_constant
     offsets_in_bytes = len(set(offsets)) > 2 and all(offset % SECTOR_BYTES == 0 for offset in offsets)
-    return looks_like_clock and not offsets_in_bytes and _holds_sizes_in_bytes(lines, SPC.roles.index("size"))
+    return looks_like_clock and not offsets_in_bytes and _holds_sizes_in_bytes(rows, SPC.roles.index("size"))

@@ -12,9 +12,10 @@ from allocenv.problems.storage.readers.columns import SKIPPED, TraceColumns
 from allocenv.problems.storage.readers.files import read_first_lines
 from allocenv.problems.storage.readers.parsing import OTHER_OPERATION, pack_code
 from allocenv.problems.storage.readers.raw import ErrorLog, FileContent
-from allocenv.problems.storage.readers.sampling import SAMPLE_LINES, columns_for_file, read_sample, split_fields
+from allocenv.problems.storage.readers.sampling import columns_for_file, read_sample
 from allocenv.problems.storage.readers.text import read_columns
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.headers import find_header, is_among, plain_name
 
 # The columns by which each export is recognised
 KEY_NAMES = {"wpa": ("IO Type", "Min Offset"), "iotrace": ("io.operation", "io.lba")}
@@ -53,7 +54,7 @@ def read_wpa(path: str, limit: int | None, errors: ErrorLog) -> FileContent:
     # In a grouped table, a row holds the sum of the sizes of many requests.
     if "Count" in columns.names:
         index = columns.names.index("Count")
-        for row in read_sample(path, header_lines=columns.header_lines or 0).rows:
+        for row in read_sample(path, header_lines=columns.header_lines).rows:
             if len(row) == len(columns.names) and row[index] != "1":
                 raise InputError(path, "Count", row[index], "1 request in each row; export the table without grouping")
     return read_columns(columns, path, limit, errors)
@@ -70,11 +71,12 @@ def read_iotrace(path: str, limit: int | None, errors: ErrorLog) -> FileContent:
 
 def _find_header(path: str, tool: str) -> tuple[int, list[str]] | None:
     """Return the line number of the tool's header and the names in it, or None if the file has no such header."""
-    key_names = KEY_NAMES[tool]
-    for line_number, line in enumerate(read_first_lines(path)[:SAMPLE_LINES], 1):
-        if key_names[0] in line and set(key_names) <= set(names := split_fields(line)):
-            return line_number, names
-    return None
+    header = find_header(read_first_lines(path), is_among(KEY_NAMES[tool]))
+    if not all(map(is_among(header.names), KEY_NAMES[tool])):
+        return None
+
+    spellings = {plain_name(name): name for name in (*WPA_ENTRIES, *IOTRACE_ENTRIES, "Count")}
+    return header.line, [spellings.get(plain_name(name), name) for name in header.names]
 
 
 def _columns_from_names(path: str, tool: str, entry_by_name: dict[str, str]) -> TraceColumns:

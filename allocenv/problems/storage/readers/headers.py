@@ -7,10 +7,9 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.problems.storage.readers.columns import KNOWN_OPERATIONS, SKIPPED, TIME_SCALES
-from allocenv.problems.storage.readers.files import read_first_lines
 from allocenv.problems.storage.readers.notation import readings
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES
-from allocenv.problems.storage.readers.sampling import holds_times_of_day, read_sample, split_fields
+from allocenv.problems.storage.readers.sampling import holds_times_of_day, read_sample
 from allocenv.problems.storage.readers.time_order import MAX_DECREASE_FRACTION
 from allocenv.problems.storage.simulator.devices import READ, WRITE
 
@@ -33,7 +32,7 @@ BLOCK_WORDS = SECTOR_WORDS | {"block", "blocks", "count"}  # ambiguous: 512 or 4
 SIZE_UNITS = {"kb": 1 << 10, "ki": 1 << 10, "mb": 1 << 20, "mi": 1 << 20}  # `KiB` is split into two words
 UNIT_WORDS = {*SIZE_UNITS, *TIME_SCALES, "byte", "bytes", "sector", "sectors", "block", "blocks"}
 IDENTIFIER_WORDS = {"id", "name", "number", "num", "no", "nr", "index", "idx", "hash", "uuid", "major", "minor"}
-ROW_NUMBER_NAMES = ("", "id", "index", "request id")
+ROW_NUMBER_NAMES = ("", "id", "index", "request id", "unnamed")
 
 CODE_PATTERNS = {"read": "r|.*read|(0x)?[028a]8$", "write": "w|.*write|(0x)?[028a]a$"}  # words, and SCSI commands
 DATE_PATTERN = re.compile(r"\d+[-./]\d+[-./]\d+[ T]\d+:")
@@ -58,7 +57,7 @@ def guess_columns(path: str) -> ColumnGuess:
     if sample.header_lines == 0:
         return ColumnGuess()
 
-    names = split_fields(read_first_lines(path)[sample.header_lines - 1])
+    names = sample.names
     n_fields = sample.n_fields
     regular_rows = [row for row in sample.rows if len(row) == n_fields]
     columns = [list(column) for column in zip(*regular_rows, strict=True)]

@@ -12,6 +12,7 @@ from allocenv.problems.storage.readers.raw import ErrorLog, FileContent, guess_b
 from allocenv.problems.storage.readers.sampling import columns_for_file
 from allocenv.problems.storage.readers.text import read_columns
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.headers import plain_name
 
 
 class TraceLayout(NamedTuple):
@@ -108,10 +109,9 @@ def _find_header(path: str) -> tuple[TraceLayout | None, int]:
     Returns:
         The matching layout and the number of lines up to and including its header, or (None, 0) if there is no match.
     """
-    layout_by_header = {layout.header.lower(): layout for layout in LAYOUTS if layout.header}
+    layout_by_header = {plain_name(layout.header): layout for layout in LAYOUTS if layout.header}
     for line_number, line in enumerate(read_first_lines(path), 1):
-        column_names = re.findall(r'[^\s,;"]+', line.lower())
-        header = " ".join(column_names)
+        header = plain_name(re.sub(r'[,;|"]', " ", line))
         if header in layout_by_header:
             return layout_by_header[header], line_number
     return None, 0

@@ -15,6 +15,9 @@ CARRIAGE_RETURN = ord("\r")
 SPACE = ord(" ")  # as a separator: any run of spaces and tabs
 QUOTE = ord('"')
 HASH = ord("#")
+SLASH = ord("/")
+EXCLAMATION_MARK = ord("!")
+QUESTION_MARK = ord("?")
 APOSTROPHE = ord("'")
 PLUS = ord("+")
 COMMA = ord(",")
@@ -29,6 +32,9 @@ LETTER_F = ord("f")
 LETTER_P = ord("p")
 LETTER_X = ord("x")
 LETTER_Z = ord("z")
+CAPITAL_A = ord("A")
+CAPITAL_N = ord("N")
+CAPITAL_Z = ord("Z")
 LOWER_CASE_BIT = 32
 MAX_ASCII = 127
 
@@ -42,6 +48,7 @@ UNKNOWN_OPERATION = -2
 # The status of a line or a field. MISSING_FIELD and all later values are errors.
 OK, EMPTY_LINE, NOT_A_REQUEST = range(3)
 MISSING_FIELD, EXTRA_FIELD, NOT_A_NUMBER, TOO_LARGE, AMBIGUOUS, NOT_AN_OPERATION, NOT_A_TIME, NOT_A_DATE = range(3, 11)
+ERROR_CELL = 11
 
 # Indices into an error record, the integer array that describes an invalid line
 ERROR_LINE, ERROR_STATUS, ERROR_COLUMN, ERROR_BEGIN, ERROR_END = range(5)
@@ -59,6 +66,7 @@ MAX_SAFE_DIGITS = 18  # so many digits cannot overflow
 MAX_EXPONENT_DIGITS = 3
 GROUP_DIGITS = 3  # between two thousands separators
 MAX_CODE_BYTES = 8
+NOT_AVAILABLE_BYTES = len("#N/A")
 
 # Volume names are hashed with FNV (Fowler, Noll and Vo).
 FNV_SEED = 1469598103934665603
@@ -175,9 +183,9 @@ def _parse_line(
 
     # Skip empty lines and comments.
     begin, end, _ = _next_field(text, position, separator)
-    if text[begin] == NEWLINE:
+    if begin == end and _is_empty_row(text, position, separator):
         return EMPTY_LINE, 0, begin, end
-    if text[begin] == HASH:
+    if text[begin] == HASH and not _is_error_cell(text, begin, end):
         return NOT_A_REQUEST, 0, begin, end
 
     n_extra_words = _count_words(text, position) - n_expected_words if n_expected_words > 0 else 0
@@ -207,6 +215,9 @@ def _parse_line(
                 _, _, position = _next_field(text, position, separator)
                 n_extra_words -= 1
             continue
+
+        if text[begin] == HASH and _is_error_cell(text, begin, end):
+            return ERROR_CELL, column, begin, end
 
         if column_type == FILTER:
             if not _equals(text, begin, end, required_value):
@@ -244,7 +255,7 @@ def _parse_line(
 
     if deferred_error[0] != OK:
         return deferred_error
-    if reject_extra_fields and has_more_fields and separator != SPACE:
+    if reject_extra_fields and has_more_fields and separator != SPACE and not _is_empty_row(text, position, separator):
         return EXTRA_FIELD, len(column_types), position, _end_of_line(text, position)
     return OK, len(column_types), begin, end
 
@@ -255,7 +266,7 @@ def _parse_line(
 @inlined
 def _next_field(text: Array, position: int, separator: int) -> tuple[int, int, int]:
     """Return the start and end of the field at `position`, stripped of spaces and quotes, and the position after it."""
-    while text[position] == SPACE or text[position] == TAB or text[position] == CARRIAGE_RETURN:
+    while text[position] == SPACE or text[position] == CARRIAGE_RETURN or text[position] == TAB != separator:
         position += 1
     begin = position
 
@@ -293,10 +304,29 @@ def _find_closing_quote(text: Array, begin: int, separator: int) -> tuple[int, i
     if separator == SPACE:
         return (quote, position) if text[position] <= SPACE else (begin, begin)
 
-    while text[position] <= SPACE and text[position] != NEWLINE:
+    while text[position] <= SPACE and text[position] != NEWLINE and text[position] != separator:
         position += 1
     ends_field = text[position] == separator or text[position] == NEWLINE
     return (quote, position) if ends_field else (begin, begin)
+
+
+@kernel
+def _is_empty_row(text: Array, position: int, separator: int) -> bool:
+    while text[position] in (SPACE, TAB, CARRIAGE_RETURN, QUOTE) or text[position] == separator:
+        position += 1
+    return bool(text[position] == NEWLINE)
+
+
+@kernel
+def _is_error_cell(text: Array, begin: int, end: int) -> bool:
+    """Return whether a field that begins with # is a spreadsheet's error, such as #N/A, #NV, #DIV/0! or #NAME?."""
+    for position in range(begin + 1, end):
+        character = text[position]
+        if not (CAPITAL_A <= character <= CAPITAL_Z or character in (SLASH, ZERO, EXCLAMATION_MARK, QUESTION_MARK)):
+            return False
+
+    is_not_available = text[begin + 1] == CAPITAL_N and end - begin <= NOT_AVAILABLE_BYTES
+    return end - begin > 2 and (is_not_available or text[end - 1] in (EXCLAMATION_MARK, QUESTION_MARK))
 
 
 @kernel

@@ -23,7 +23,7 @@ from allocenv.problems.storage.readers.raw import ErrorLog, FileContent, RawRequ
 from allocenv.problems.storage.readers.records import BlockIds, Vscsi, read_oracle_general, read_records, read_vscsi
 from allocenv.problems.storage.readers.repeated_rows import without_repeated_rows
 from allocenv.problems.storage.readers.sampling import columns_for_file
-from allocenv.problems.storage.readers.text import MSR, SPC, read_columns, read_table
+from allocenv.problems.storage.readers.text import MSR, SPC, read_columns, read_fixed_columns, read_table
 from allocenv.problems.storage.readers.validation import (
     build_trace,
     clock_cautions,
@@ -45,9 +45,9 @@ READERS: dict[str, Reader] = {
     "fio_iolog2": read_iolog,
     "fio_iolog3": read_iolog,
     "iotrace": read_iotrace,
-    "msr": partial(read_columns, MSR),
+    "msr": partial(read_fixed_columns, MSR),
     "oracle_general": read_oracle_general,
-    "spc": partial(read_columns, SPC),
+    "spc": partial(read_fixed_columns, SPC),
     "table": read_table,
     "u32le": partial(read_records, BlockIds()),
     "vscsi": read_vscsi,

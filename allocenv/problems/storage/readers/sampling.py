@@ -3,6 +3,7 @@
 import math
 import re
 from collections.abc import Sequence
+from itertools import islice
 from statistics import mode
 from typing import NamedTuple
 
@@ -12,10 +13,14 @@ from allocenv.problems.storage.readers.notation import parse_float, readings, wi
 from allocenv.problems.storage.readers.parsing import OTHER_OPERATION, pack_code
 from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import InputError, UserError
+from allocenv.utils.files.headers import n_filled, split_line
 
 SAMPLE_LINES = 50
+MAX_TITLE_FIELDS = 2  # as in `Week,12`
 
 TIME_OF_DAY_PATTERN = re.compile(r"\d\d?:\d\d:\d\d([.,]\d+)?(Z| ?[AP]M)?", re.IGNORECASE)
+# An empty row, or a comment. A cell such as #N/A or #REF! is none.
+IGNORED_LINE = re.compile(r'[\s",;|]*$|#(?!(N[A-Z/]{1,2}|[A-Z/0]+[!?])([\s,;|]|$))')
 QUOTED_FIELD = r'"(?:[^"]|"")*"'
 
 
@@ -25,6 +30,7 @@ class LineSample(NamedTuple):
     separator: str  # a space stands for any run of spaces and tabs
     header_lines: int  # the number of lines before the first request
     rows: list[list[str]]  # the fields of each request
+    names: list[str]  # the fields of the last line above them that has any
 
     @property
     def n_fields(self) -> int:
@@ -39,22 +45,24 @@ def read_sample(path: str, numeric_columns: Sequence[int] = (), header_lines: in
     column if none is given.
     """
     lines = read_first_lines(path)
-    for start, line in enumerate(lines[header_lines:], header_lines):
-        if _looks_like_request(line, numeric_columns):
-            sample_lines = lines[start : start + SAMPLE_LINES]
-            rows = [split_fields(text) for text in sample_lines if text.strip() and not text.startswith("#")]
-            return LineSample(_find_separator(line), start, rows)
+    indices = [index for index in range(header_lines, len(lines)) if not IGNORED_LINE.match(lines[index])]
+    separator = _choose_separator([lines[index] for index in indices], numeric_columns)
 
-    return LineSample(_find_separator(lines[0]), header_lines=0, rows=[])
+    for position, start in enumerate(indices):
+        if _has_number(split_fields(lines[start], separator), numeric_columns):
+            rows = [split_fields(lines[index], separator) for index in indices[position : position + SAMPLE_LINES]]
+            is_title = n_filled(rows[0]) <= MAX_TITLE_FIELDS < n_filled(rows[-1]) and not readings(rows[0][0])
+            if not is_title:
+                rows_above = (split_fields(line, separator) for line in reversed(lines[:start]))
+                return LineSample(separator, start, rows, names=next(filter(any, rows_above), []))
+
+    return LineSample(separator, header_lines=0, rows=[], names=[])
 
 
-def _looks_like_request(line: str, numeric_columns: Sequence[int]) -> bool:
-    fields = split_fields(line)
-    if numeric_columns:
-        fields = [field for index, field in enumerate(fields) if index in numeric_columns]
-
-    has_number = any(not math.isnan(parse_float(field)) for field in fields)
-    return has_number and not line.startswith("#")
+def _has_number(fields: Sequence[str], columns: Sequence[int]) -> bool:
+    """Return whether one of these columns holds a number, or any column if none is given."""
+    numbers = (parse_float(field) for index, field in enumerate(fields) if index in columns or not columns)
+    return not all(map(math.isnan, numbers))
 
 
 def columns_for_file(
@@ -112,20 +120,42 @@ def holds_times_of_day(column: Sequence[str]) -> bool:
     return sum(TIME_OF_DAY_PATTERN.fullmatch(field) is not None for field in column) > len(column) / 2
 
 
-def split_fields(line: str) -> list[str]:
+def split_fields(line: str, separator: str) -> list[str]:
     """Return the fields of a line, without spaces and quotes. A quoted field may contain the separator."""
-    separator = _find_separator(line)
-    if '"' not in line:
-        fields = line.split() if separator == " " else line.split(separator)
-    elif separator == " ":
-        fields = re.findall(rf"{QUOTED_FIELD}(?!\S)|\S+", line)
-    else:
-        field = rf"\s*{QUOTED_FIELD}\s*(?![^{separator}])|[^{separator}]*"
-        fields = re.findall(rf"[{separator}]({field})", separator + line)
-    return [field.strip().strip('"') for field in fields]
+    if separator != " ":
+        return split_line(line, separator)
+    return [field.strip('"') for field in re.findall(rf"{QUOTED_FIELD}(?!\S)|\S+", line)]
 
 
-def _find_separator(line: str) -> str:
+def _choose_separator(lines: Sequence[str], numeric_columns: Sequence[int]) -> str:
+    """Return the separator of most of the lines that look like requests."""
+    if _are_tab_separated(lines[:SAMPLE_LINES], numeric_columns):
+        return "\t"
+
+    readable = ((line, _separator_of(line)) for line in lines)
+    votes = (separator for line, separator in readable if _has_number(split_fields(line, separator), numeric_columns))
+    return mode([*islice(votes, SAMPLE_LINES)][::-1] or [","])  # in a tie, the first line may be a title
+
+
+def _are_tab_separated(lines: Sequence[str], numeric_columns: Sequence[int]) -> bool:
+    """Return whether tabs alone divide the lines into the expected columns, rather than align them as spaces do."""
+    rows = [split_line(line, "\t") for line in lines if "\t" in line]
+    if 2 * len(rows) < len(lines) or not rows:
+        return False
+
+    width = mode(map(len, reversed(rows)))
+    regular_rows = [row for row in rows if len(row) == width]
+    columns = list(zip(*regular_rows, strict=True))
+    is_filled = [any(column) for column in columns]
+
+    has_gaps = is_filled != sorted(is_filled, reverse=True) or len(regular_rows) < 0.9 * len(rows) - 1
+    has_numbers = all(index < width and any(map(readings, columns[index])) for index in numeric_columns)
+    holds_several_fields = any(readings(re.split("[ ,;|]", field)[0]) and not readings(field) for field in rows[-1])
+    return has_numbers and not has_gaps and not holds_several_fields
+
+
+def _separator_of(line: str) -> str:
+    """Return the separator that one request suggests; a space if it has only spaces and tabs."""
     line = re.sub(QUOTED_FIELD, "quoted", line)
     separator = max(";|,", key=line.count)
     if separator not in line:

@@ -7,12 +7,14 @@ import numpy as np
 
 from allocenv.core import LongArray
 from allocenv.problems.storage.readers.columns import DATE_TYPES, SKIPPED, TIME_SCALES, TraceColumns, parse_columns
-from allocenv.problems.storage.readers.files import count_lines, read_head, read_line_blocks
+from allocenv.problems.storage.readers.files import count_lines, read_first_lines, read_line_blocks
+from allocenv.problems.storage.readers.notation import with_notation
 from allocenv.problems.storage.readers.parsing import (
     AMBIGUOUS,
     COUNT,
     DATE_PARTS,
     ERROR_BEGIN,
+    ERROR_CELL,
     ERROR_COLUMN,
     ERROR_END,
     ERROR_LINE,
@@ -34,8 +36,10 @@ from allocenv.problems.storage.readers.parsing import (
     LineFormat,
     parse_lines,
 )
-from allocenv.problems.storage.readers.raw import SECTOR_BYTES, ErrorLog, FileContent, RawRequests, guess_block_bytes
+from allocenv.problems.storage.readers.raw import ErrorLog, FileContent, RawRequests, guess_block_bytes
+from allocenv.problems.storage.readers.sampling import read_sample
 from allocenv.utils.errors import InputError, UserError
+from allocenv.utils.files.headers import find_header, is_among, plain_name
 from allocenv.utils.notes import Note, Weight
 
 # The row of the parser's `values` array that holds each role
@@ -56,8 +60,9 @@ MSR = parse_columns(
 SPC = parse_columns("volume,offset:512,size,op,time:s", names=("ASU", "LBA", "Size", "Opcode", "Timestamp"))
 
 
-def table_columns(header: str, block_bytes: int = SECTOR_BYTES) -> TraceColumns | None:
-    """Parse the header of a `table` file, the format used in the data folder. Return None if it is not one."""
+def table_columns(path: str) -> TraceColumns | None:
+    """Return the columns of a `table` file, the format used in the data folder, or None if it is not one."""
+    block_bytes = guess_block_bytes(path)
     entry_by_name = {
         "ts_ns": "time:ns",
         "ts_us": "time:us",
@@ -70,22 +75,36 @@ def table_columns(header: str, block_bytes: int = SECTOR_BYTES) -> TraceColumns 
         "size_sectors": "size:512",
         "num_blocks": f"size:{block_bytes}",
     }
-    names = [name.strip() for name in header.split(",")]
-    description = ",".join(entry_by_name.get(name, SKIPPED) for name in names)
+    header = find_header(read_first_lines(path), is_among(entry_by_name))
+    entries = {plain_name(name): entry for name, entry in entry_by_name.items()}
+    description = ",".join(entries.get(plain_name(name), SKIPPED) for name in header.names)
 
     try:
-        return parse_columns(description, names)._replace(header_lines=1)
+        columns = parse_columns(description, header.names)
     except UserError:
         return None
+    return _with_layout(columns, header.separator, header.line, read_sample(path, header_lines=header.line).rows)
 
 
 def read_table(path: str, limit: int | None, errors: ErrorLog) -> FileContent:
     """Read up to `limit` requests from a file in the `table` format."""
-    header = read_head(path).decode("utf-8-sig", "replace").partition("\n")[0]
-    columns = table_columns(header, guess_block_bytes(path))
+    columns = table_columns(path)
     if columns is None:
-        raise InputError(path, "line 1", header, "column names, such as `ts_ns,op,offset_bytes,size_bytes`")
+        expected = "column names, such as `ts_ns,op,offset_bytes,size_bytes`"
+        raise InputError(path, "line 1", read_first_lines(path)[0], expected)
     return read_columns(columns, path, limit, errors)
+
+
+def read_fixed_columns(columns: TraceColumns, path: str, limit: int | None, errors: ErrorLog) -> FileContent:
+    """Like `read_columns`, for a format such as MSR, whose files may have any separator and need no header."""
+    sample = read_sample(path)
+    return read_columns(_with_layout(columns, sample.separator, sample.header_lines, sample.rows), path, limit, errors)
+
+
+def _with_layout(columns: TraceColumns, separator: str, header_lines: int, rows: list[list[str]]) -> TraceColumns:
+    """Return a format's columns as one file has them. With commas, numbers are in the format's own notation."""
+    columns = columns._replace(separator=separator, header_lines=header_lines)
+    return columns if separator == "," else with_notation(columns, rows)
 
 
 def read_columns(columns: TraceColumns, path: str, limit: int | None, errors: ErrorLog) -> FileContent:
@@ -198,6 +217,7 @@ def _to_input_error(path: str, columns: TraceColumns, text: bytes, error_record:
         MISSING_FIELD: f"{len(names)} fields: {', '.join(names)}",
         EXTRA_FIELD: f"{len(names)} fields",
         NOT_A_NUMBER: "a number",
+        ERROR_CELL: "a value in place of the spreadsheet's error",
         TOO_LARGE: "a number below 2**63",
         AMBIGUOUS: (
             "a number with one reading, but the first lines do not show whether this one has decimals or thousands; "

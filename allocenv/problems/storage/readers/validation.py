@@ -171,6 +171,8 @@ def build_trace(path: str, requests: RawRequests, units: Units, name: str) -> Tr
 
     try:
         return Trace.from_bytes(name, time, offset, size, is_write, volume)
+    except InputError as error:
+        raise error.with_source(path) from None
     except UserError as error:
         raise InputError(path, "requests", str(error), "a trace") from None
 

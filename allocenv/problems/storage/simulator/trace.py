@@ -14,6 +14,7 @@ from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.problem.immutable import Immutable
 from allocenv.jit import by_address
 from allocenv.utils.errors import UserError
+from allocenv.utils.limits import TRACE_ACCESSES, TRACE_PAGES, validate_size
 
 PAGE_BYTES = 4096
 MAX_INT64 = 2**63 - 1
@@ -129,6 +130,7 @@ class Trace(Immutable):
         """Every page of every request, in order: [sum of `requests.n_pages`]."""
         n_pages = self.requests.n_pages
         ends = np.cumsum(n_pages, dtype=np.int64)
+        validate_size(self.name, int(ends[-1]), TRACE_ACCESSES)
         index_in_request = np.arange(ends[-1]) - np.repeat(ends - n_pages, n_pages)
 
         pages: IntArray = (np.repeat(self.requests.first_page, n_pages) + index_in_request).astype(np.int32)
@@ -211,10 +213,12 @@ def _number_pages(begin: LongArray, end: LongArray) -> tuple[LongArray, LongArra
 
     pages_before = np.concatenate([[0], np.cumsum(extent_size)])
     n_pages = pages_before[-1]
-    if n_pages >= 2**31:
-        raise UserError(f"Expected fewer than 2**31 pages, got {n_pages}.")
+    validate_size("the trace", int(n_pages), TRACE_PAGES)
 
     extent = np.searchsorted(extent_begin, begin, side="right") - 1
     first_page = pages_before[extent] + begin - extent_begin[extent]
-    address = np.arange(n_pages) + np.repeat(extent_begin - pages_before[:-1], extent_size)
-    return first_page, address
+
+    # The addresses are summed in place from the steps between them, which are 1 within an extent.
+    address = np.ones(n_pages, np.int64)
+    address[pages_before[:-1]] = extent_begin - np.concatenate([[0], extent_end[:-1] - 1])
+    return first_page, np.cumsum(address, out=address)

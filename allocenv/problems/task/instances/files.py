@@ -9,6 +9,7 @@ from allocenv.problems.task.instance import MAX_NUMBER, NO_OWNER, NO_RULES, Task
 from allocenv.problems.task.instances.room import needed_room
 from allocenv.problems.task.params import PARAMETER_RANGES, PLAIN, PRESET_PARAMS, Rules, with_rules
 from allocenv.utils.errors import InputError
+from allocenv.utils.limits import MISSION_RECORDS
 
 if TYPE_CHECKING:  # a reader is imported only when a file is read
     from allocenv.problems.missions.readers.records import MissionFile
@@ -46,7 +47,7 @@ def read_instance(path: str, overrides: Rules = NO_RULES) -> TaskInstance:
         remedy = "Convert it to the form that `allocenv data generate task --out day.json` writes"
         raise InputError.saying(path, f"{expected}. {remedy}")
 
-    file = read_mission_file(path)
+    file = read_mission_file(path, limit=MISSION_RECORDS)  # this problem needs no matrix of travel times
     _validate_supported(file)
 
     start = _start_time(file)

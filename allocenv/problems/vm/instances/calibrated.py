@@ -15,6 +15,7 @@ from allocenv.problems.vm.cluster.cluster import NO_GROUP, Cluster
 from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.instances.best_fit import Arrivals, Machines, fill
 from allocenv.utils.errors import UserError
+from allocenv.utils.limits import GENERATED_MACHINES, validate_size
 
 # The benchmark is based on ByteDance's Medium snapshot, and starts at the fragment rate of VMR2L (EuroSys 2025).
 MEDIUM_UTILISATION = 1 - 2_340 / 24_552  # the fraction of its cores in use
@@ -116,6 +117,7 @@ def calibrated_cluster(
     n_pms: int, rng: np.random.Generator, calibration: Calibration = CALIBRATIONS["calibrated"]
 ) -> Cluster:
     """Generate a synthetic cluster of `n_pms` machines. If no attempt reaches TARGET_RATE, the nearest is returned."""
+    validate_size("the cluster", n_pms, GENERATED_MACHINES)
     empty_cluster = _empty_cluster(n_pms, calibration.memory_per_core)
     machines, vms = _pack(machines_of(empty_cluster), calibration.empty_fraction, rng)
 

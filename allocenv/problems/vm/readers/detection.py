@@ -1,15 +1,16 @@
 """Detection of a snapshot's format from its file names and content."""
 
 import re
-from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
+from codecs import BOM_UTF8
 from os.path import isdir, isfile
 from pathlib import Path
 
-from allocenv.problems.vm.readers.openb import is_openb
-from allocenv.problems.vm.readers.parsing import read_header
-from allocenv.problems.vm.readers.table import is_table
+from allocenv.problems.vm.readers.openb import POD_COLUMNS, is_openb
+from allocenv.problems.vm.readers.table import REQUIRED_COLUMNS, is_table
 from allocenv.utils.errors import InputError
-from allocenv.utils.files.io import decode_text, read_content
+from allocenv.utils.files.headers import is_among
+from allocenv.utils.files.io import decode_text, encoding_of, open_text, read_content
+from allocenv.utils.files.tables import HEAD_CHARACTERS, read_header
 
 _FORMAT_BY_FILE_NAME = {
     "hypervisors.json": "openstack",
@@ -21,7 +22,6 @@ _FORMAT_BY_FILE_NAME = {
 _RVTOOLS_SUFFIXES = ("vinfo.csv", "vhost.csv")
 _WORKBOOK_SIGNATURES = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")  # the first bytes of .xlsx and .xls
 _YAML_PREFIXES = ("apiVersion:", "items:", "- ")
-_MAX_HEADER_LENGTH = 1 << 16
 
 _PROXMOX_START = re.compile(rb'\[|\{[^\[{]*"data"\s*:')  # a list, bare or within `data`
 _PROXMOX_NODE_ID = re.compile(rb'"node\\?/')
@@ -43,21 +43,24 @@ def detect_format(path: Path) -> tuple[str, bytes | None]:
     if format := _format_by_name(path):
         return format, None
     if isdir(path):
-        return _csv_format(path, "", "a folder without such files"), None
+        return _csv_format(path, [], "a folder without such files"), None
 
     # The content is not decoded yet, since a JSON file may be hundreds of megabytes.
     content = read_content(path)
     if content.startswith(_WORKBOOK_SIGNATURES):
         return "rvtools", None
-    if content.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):  # as PowerShell redirects output
+    if encoding_of(content) != "utf-8-sig":  # as PowerShell redirects output
         content = decode_text(str(path), content).encode()
     if format := _json_format(path, content):
         return format, content
 
-    text = decode_text(str(path), content).lstrip()
+    with open_text(str(path), content) as stream:
+        text = stream.read(HEAD_CHARACTERS).lstrip()
     if text.startswith(_YAML_PREFIXES):
         raise InputError(str(path), "content", "YAML", "JSON, as from `kubectl get nodes,pods -A -o json`")
-    return _csv_format(path, text, text[:40]), content
+
+    header = read_header(str(path), content, is_among((*REQUIRED_COLUMNS, *POD_COLUMNS)))
+    return _csv_format(path, header.names, text[:40]), content
 
 
 def _format_by_name(path: Path) -> str | None:
@@ -95,9 +98,8 @@ def _json_format(path: Path, content: bytes) -> str | None:
     return "bytedance" if key[1] == b"cluster_list" else "kubernetes"
 
 
-def _csv_format(path: Path, text: str, description: str) -> str:
-    """Return the CSV format of a file with this text, or of a folder. The error quotes `description`."""
-    header = set(read_header(str(path), text[:_MAX_HEADER_LENGTH]))
+def _csv_format(path: Path, header: list[str], description: str) -> str:
+    """Return the CSV format of a file with this header, or of a folder. The error quotes `description`."""
     if is_table(path, header):
         return "table"
     if is_openb(path, header):

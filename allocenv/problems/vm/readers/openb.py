@@ -22,10 +22,14 @@ from allocenv.problems.vm.cluster.cluster import INT_MAX, PM, VM, Cluster
 from allocenv.problems.vm.readers.fields import CsvRow
 from allocenv.problems.vm.readers.parsing import read_rows
 from allocenv.utils.errors import InputError
-from allocenv.utils.files.io import read_text
+from allocenv.utils.files.headers import is_among
+from allocenv.utils.files.io import read_content
+from allocenv.utils.files.tables import read_header
 
 NODE_COLUMNS = ("sn", "cpu_milli", "memory_mib", "gpu", "model")
 POD_COLUMNS = ("name", "cpu_milli", "memory_mib", "num_gpu", "gpu_milli", "gpu_spec", "creation_time")
+TEXT_COLUMNS = ("sn", "model", "name", "gpu_spec")
+NUMBER_COLUMNS = frozenset((*NODE_COLUMNS, *POD_COLUMNS)).difference(TEXT_COLUMNS)
 MAX_GPUS = 16
 MAX_CREATION_TIME = 10**12
 WHOLE_GPU = 1000  # milli-GPUs
@@ -87,11 +91,11 @@ def read_openb(path: str | Path) -> Cluster:
     return replace(cluster, gpu_models={node.name: node.gpu_model for node in nodes if node.n_gpus})
 
 
-def is_openb(path: Path, header: set[str]) -> bool:
+def is_openb(path: Path, header: Sequence[str]) -> bool:
     """Return whether the path is a pod list, given its header, or a folder with one."""
     if isdir(path):
         return any(_has_columns(file, POD_COLUMNS) for file in _csv_files(path))
-    return header >= set(POD_COLUMNS)
+    return all(map(is_among(header), POD_COLUMNS))
 
 
 def _nodes_by_gpu_models(nodes: Sequence[_Node], pods: Sequence[_Pod]) -> dict[frozenset[str], frozenset[str] | None]:
@@ -132,12 +136,12 @@ def _csv_files(folder: Path) -> list[Path]:
 
 
 def _has_columns(path: Path, columns: Sequence[str]) -> bool:
-    header = read_text(path).partition("\n")[0]
-    return set(columns) <= {name.strip() for name in header.split(",")}
+    header = read_header(str(path), read_content(path), is_among(columns))
+    return all(map(is_among(header.names), columns))
 
 
 def _read_nodes(path: Path) -> list[_Node]:
-    _, rows = read_rows(path, NODE_COLUMNS)
+    _, rows = read_rows(path, NODE_COLUMNS, (), NUMBER_COLUMNS.__contains__)
     if not rows:
         raise InputError(str(path), "nodes", 0, "at least one")
 
@@ -160,7 +164,7 @@ def _to_pm(node: _Node) -> PM:
 
 def _read_pods(path: Path) -> list[_Pod]:
     """Return the pods in order of creation."""
-    _, rows = read_rows(path, POD_COLUMNS)
+    _, rows = read_rows(path, POD_COLUMNS, (), NUMBER_COLUMNS.__contains__)
     rows.sort(key=lambda row: row.require("creation_time").integer(0, MAX_CREATION_TIME))
     return [_parse_pod(row) for row in rows]
 

@@ -14,14 +14,17 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NoReturn, TypeAlias, TypedDict, TypeVar
 
+import numpy as np
 from msgspec import DecodeError, Raw
 from msgspec.json import Decoder, decode
 from msgspec.msgpack import encode
 
 from allocenv.problems.vm.readers.fields import CsvRow, Field
 from allocenv.utils.errors import InputError, UserError
-from allocenv.utils.files.io import decode_text, read_content, read_text
-from allocenv.utils.files.tables import read_cells, read_records
+from allocenv.utils.files.columns import Table
+from allocenv.utils.files.io import decode_text, read_content
+from allocenv.utils.files.numbers import with_plain_numbers
+from allocenv.utils.files.tables import read_table
 
 T = TypeVar("T")
 Schema: TypeAlias = "Mapping[str, Schema] | Sequence[Schema] | type[Raw] | None"
@@ -100,51 +103,38 @@ def memoized(parse: Callable[[Field], T]) -> Callable[[Field], T]:
     return parse_once
 
 
-def read_rows(path: str | Path, required: Sequence[str]) -> tuple[list[str], list[CsvRow]]:
-    """Return the header and the records of a CSV file.
+def read_rows(
+    path: str | Path, required: Sequence[str], optional: Sequence[str], is_number: Callable[[str], bool]
+) -> tuple[Table, list[CsvRow]]:
+    """Return the table in a CSV file, and its rows. `is_number` tells by its name whether a column holds numbers.
 
     Raises:
-        InputError: a `required` column is missing, a cell is not printable, or `read_records` rejects the file.
+        InputError: a `required` column is missing, a cell is not printable, or `read_table` rejects the file.
     """
     source = str(path)
-    text = read_text(path)
-    header = read_header(source, text)
-    _validate_header(source, header, required)
+    table = read_table(source, read_content(path), (*required, *optional), row_length="same")
+    validate_columns(table, required)
+    table = with_plain_numbers(table, filter(is_number, table.columns))
+    rows = to_rows(table)
 
-    # `read_records` ignores surplus cells that are empty. Here most last columns are optional, so such a cell is often
-    # the only sign that a stray comma has shifted the line.
-    for line, all_cells in read_cells(source, text):
-        if len(all_cells) > len(header):
-            raise InputError(source, f"line {line}", f"{len(all_cells)} cells", f"{len(header)}, as in the header")
-
-    rows = []
-    for line, cells in read_records(source, text):
-        row = CsvRow(source, (f"line {line}",), cells)
-        for column, cell in cells.items():
-            if not cell.isprintable():
-                raise row.require(column).error("printable text")
-        rows.append(row)
-    return header, rows
+    for name, column in table.columns.items():
+        if not name.isprintable():
+            raise InputError(source, "header", name, "printable text")
+        for row in np.flatnonzero(~column.convert(str.isprintable, np.bool_)):
+            raise rows[row].require(name).error("printable text")
+    return table, rows
 
 
-def read_header(source: str, text: str) -> list[str]:
-    """Return the column names of CSV text; empty if the text is."""
-    for _, cells in read_cells(source, text):
-        return cells
-    return []
+def to_rows(table: Table) -> list[CsvRow]:
+    """Return the rows of a table as fields."""
+    return [CsvRow(table.source, (f"line {line}",), cells) for line, cells in table.records()]
 
 
-def _validate_header(source: str, header: Sequence[str], required: Sequence[str]) -> None:
-    if not header:
-        raise InputError(source, "header", "nothing", "a first line with the column names")
-
-    for column in header:
-        if not column or not column.isprintable() or header.count(column) > 1:
-            raise InputError(source, "header", column, "a different name for each column")
-
+def validate_columns(table: Table, required: Sequence[str]) -> None:
+    """Raise InputError if a table lacks one of these columns."""
     for column in required:
-        if column not in header:
-            raise InputError(source, "header", ", ".join(header), f"a column {column}")
+        if column not in table.columns:
+            raise InputError(table.source, "header", ", ".join(table.columns) or "nothing", f"a column {column}")
 
 
 def _msgspec_type(schema: Schema) -> Any:

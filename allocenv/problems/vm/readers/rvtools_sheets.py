@@ -1,32 +1,30 @@
 """Reading of RVTools sheets and cells, from a workbook or a folder of CSV files."""
 
+import csv
 import re
 import warnings
 from collections.abc import Iterable, Mapping, Sequence
-from io import BytesIO
+from dataclasses import replace
+from io import BytesIO, StringIO
 from os.path import isdir
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from allocenv.problems.vm.cluster.cluster import INT_MAX
 from allocenv.problems.vm.readers.fields import CsvRow, Field
+from allocenv.problems.vm.readers.parsing import to_rows, validate_columns
 from allocenv.utils.code.imports import require
 from allocenv.utils.errors import InputError
-from allocenv.utils.files.io import read_content, read_text
-from allocenv.utils.files.tables import read_cells
+from allocenv.utils.files.columns import truth_value
+from allocenv.utils.files.io import read_content
+from allocenv.utils.files.tables import read_table
 
 MAX_PERCENTAGE = 200  # with turbo, CPU usage exceeds 100
 
-# Excel writes booleans in the user's language.
-_TRUE_WORDS = ("true", "1", "yes", "wahr", "vrai", "verdadero", "vero", "waar")
-_FALSE_WORDS = ("false", "0", "no", "falsch", "faux", "falso", "onwaar")
-
-_MEMORY_UNIT = re.compile(r" \(?mi?b\)?$")  # some versions append MB or (MiB) to column names
+_MEMORY_UNITS = ("MB", "MiB")  # some versions append one to the name of a column
 _ZERO_DECIMALS = re.compile(r"[.,]00?$")
 _THOUSANDS_SEPARATOR = re.compile(r"(?<=\d)[^\w-](?=\d{3}\b)")
 _FORMAT_LITERAL = re.compile(r'"[^"]*"|\\.')  # quoted or escaped text in an Excel number format
-
-_Records = Iterable[tuple[int, list[str]]]  # line number and cells
 
 
 class SheetColumns(NamedTuple):
@@ -48,6 +46,9 @@ def read_sheets(path: Path, layout: Mapping[str, SheetColumns]) -> dict[str, lis
     if isdir(path):
         tables = _read_csv_files(path, suffixes)
     elif path.suffix.lower() == ".csv":
+        if not path.stem.lower().endswith(suffixes):
+            reason = f"the sheets are found by names that end with {', '.join(layout)}, so this file would be ignored"
+            raise InputError.saying(str(path), f"{reason}. Give each export a folder of its own, and keep its names")
         tables = _read_csv_files(path.parent, suffixes)
     else:
         tables = _read_workbook(path, suffixes)
@@ -64,12 +65,10 @@ def read_sheets(path: Path, layout: Mapping[str, SheetColumns]) -> dict[str, lis
 
 def parse_flag(row: CsvRow, column: str, default: bool = False) -> bool:
     """Return a boolean; `default` if the cell is empty."""
-    text = row[column].lower()
-    if not text:
-        return default
-    if text not in _TRUE_WORDS + _FALSE_WORDS:
+    flag = truth_value(row[column] or default)
+    if flag is None:
         raise row.require(column).error("True or False")
-    return text in _TRUE_WORDS
+    return flag
 
 
 def parse_percentage(row: CsvRow, column: str) -> float | None:
@@ -90,14 +89,14 @@ def parse_integer(row: CsvRow, column: str, limit: int = INT_MAX // 1000) -> int
     return Field(row.source, (column,), text, row).integer(0, limit)
 
 
-def _read_csv_files(folder: Path, suffixes: tuple[str, ...]) -> dict[str, _Records]:
-    """Return the records of the files whose names have these suffixes, keyed by path."""
+def _read_csv_files(folder: Path, suffixes: tuple[str, ...]) -> dict[str, bytes]:
+    """Return the content of the files whose names have these suffixes, keyed by path."""
     files = [file for file in sorted(folder.glob("*.[cC][sS][vV]")) if file.stem.lower().endswith(suffixes)]
-    return {str(file): read_cells(str(file), read_text(file)) for file in files}
+    return {str(file): read_content(file) for file in files}
 
 
-def _read_workbook(path: Path, suffixes: tuple[str, ...]) -> dict[str, _Records]:
-    """Return the records of the sheets whose names have these suffixes, keyed by a label for error messages."""
+def _read_workbook(path: Path, suffixes: tuple[str, ...]) -> dict[str, bytes]:
+    """Return the sheets whose names have these suffixes as CSV, keyed by a label for error messages."""
     require("openpyxl", extra="excel", purpose=f"{path}: an Excel workbook")
     from openpyxl import load_workbook
 
@@ -109,21 +108,18 @@ def _read_workbook(path: Path, suffixes: tuple[str, ...]) -> dict[str, _Records]
             for sheet in load_workbook(BytesIO(content), read_only=True, data_only=True):
                 if sheet.title.lower().endswith(suffixes):
                     sheet.reset_dimensions()  # some writers state too small a size, which would drop rows
-                    tables[f"{path}, sheet {sheet.title}"] = _to_records(sheet.iter_rows())
+                    tables[f"{path}, sheet {sheet.title}"] = _to_csv(sheet.iter_rows())
     except Exception as error:  # openpyxl passes on whatever its zip and XML parsers raise
         expected = "an RVTools .xlsx workbook without a password; save an .xls file as .xlsx"
         raise InputError(str(path), "workbook", str(error), expected) from None
     return tables
 
 
-def _to_records(sheet_rows: Iterable[Sequence[Any]]) -> _Records:
-    """Return the non-empty rows of a worksheet as text."""
-    records = []
-    for line, row in enumerate(sheet_rows, 1):
-        cells = [_cell_text(cell) for cell in row]
-        if any(cells):
-            records.append((line, cells))
-    return records
+def _to_csv(sheet_rows: Iterable[Sequence[Any]]) -> bytes:
+    """Return a worksheet as CSV, with one line for each row."""
+    text = StringIO()
+    csv.writer(text).writerows(map(_cell_text, row) for row in sheet_rows)
+    return text.getvalue().encode()
 
 
 def _cell_text(cell: Any) -> str:
@@ -132,23 +128,15 @@ def _cell_text(cell: Any) -> str:
         return ""
     if type(cell.value) in (int, float) and "%" in _FORMAT_LITERAL.sub("", cell.number_format):
         return f"{100 * cell.value:.12g}%"
-    return str(cell.value).strip()
+    return " ".join(str(cell.value).splitlines())
 
 
-def _to_rows(source: str, records: _Records, columns: SheetColumns) -> list[CsvRow]:
-    records = iter(records)
-    _, header = next(records, (1, list[str]()))
-    plain_header = [_MEMORY_UNIT.sub("", name.lower()) for name in header]
+def _to_rows(source: str, content: bytes, columns: SheetColumns) -> list[CsvRow]:
+    names = (*columns.required, *columns.optional)
+    name_by_spelling = {name: name for name in names}
+    name_by_spelling |= {f"{name} {unit}": name for name in names for unit in _MEMORY_UNITS}
 
-    positions = {}
-    for column in (*columns.required, *columns.optional):
-        if column.lower() in plain_header:
-            positions[column] = plain_header.index(column.lower())
-        elif column in columns.required:
-            raise InputError(source, "header", ", ".join(header), f"a column {column}")
-
-    rows = []
-    for line, cells in records:
-        by_column = {column: cells[i] if i < len(cells) else "" for column, i in positions.items()}
-        rows.append(CsvRow(source, (f"line {line}",), by_column))
-    return rows
+    table = read_table(source, content, name_by_spelling, row_length="any", ignores_others=True)
+    table = replace(table, columns={name_by_spelling[name]: column for name, column in table.columns.items()})
+    validate_columns(table, columns.required)
+    return to_rows(table)

@@ -38,7 +38,7 @@ from decimal import Decimal
 from functools import cache, partial
 from itertools import combinations
 from math import comb
-from os.path import exists, isdir
+from os.path import isdir
 from pathlib import Path
 from typing import NamedTuple
 
@@ -50,6 +50,9 @@ from allocenv.problems.vm.readers.fields import CsvRow
 from allocenv.problems.vm.readers.overcommit import MAX_RATIO, raise_overloaded_capacity
 from allocenv.problems.vm.readers.parsing import read_rows
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.columns import Table, truth_value
+from allocenv.utils.files.headers import is_among
+from allocenv.utils.files.io import read_content
 
 PM_COLUMNS = ("id", "cpu", "memory_gib", "numa", "rack", "status", "price", "overcommit")
 VM_COLUMNS = (
@@ -66,13 +69,13 @@ VM_COLUMNS = (
     "type",
 )
 REQUIRED_COLUMNS = ("id", "cpu", "memory_gib")  # in both files
+TEXT_COLUMNS = ("id", "pm", "rack", "status", "numa_nodes", "group", "rack_group", "may_run_on", "type")
 
 MAX_NUMA_NODES = 64
 MAX_PRICE = 10**6
 MAX_COST = 10**9
 MAX_ROUNDING = 0.005  # the share by which rounding may change the total of a resource
 
-_MOVABLE_VALUES = {"": True, "true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _SCOPE_BY_COLUMN = {"group": "host", "rack_group": "rack"}
 
 
@@ -98,13 +101,19 @@ def read_table(path: str | Path, overcommit: float | None = None) -> Cluster:
         overcommit: the vCPUs per core for machines with an empty `overcommit` column.
 
     Raises:
-        InputError: a missing or unknown column, an invalid cell (with file, line and column), a VM without `numa_nodes`
-            that does not fit on its machine, or an inconsistency found by `build_cluster`.
+        InputError: a file of another name, a missing or unknown column, an invalid cell (with file, line and column),
+            a VM without `numa_nodes` that does not fit on its machine, or a fault found by `build_cluster`.
     """
     folder = Path(path) if isdir(path) else Path(path).parent
-    pm_rows, extended_resources = _read_pm_rows(_table_path(folder, "pms"))
+    pm_path, vm_path = _table_path(Path(path), "pms"), _table_path(Path(path), "vms")
+    if not isdir(path) and Path(path) not in (pm_path, vm_path):
+        reason = "a snapshot is read from pms.csv and vms.csv, so this file would be ignored"
+        raise InputError.saying(str(path), f"{reason}. Give each snapshot a folder of its own, with those names")
+
+    pm_table, pm_rows = _read_pm_rows(pm_path)
+    extended_resources = [column for column in pm_table.columns if column not in PM_COLUMNS]
     pms = {row["id"]: _parse_pm(row, extended_resources, overcommit or 1.0) for row in pm_rows}
-    vm_rows = _read_vm_rows(_table_path(folder, "vms"), extended_resources)
+    vm_table, vm_rows = _read_vm_rows(vm_path, extended_resources)
 
     units = {"cpu": UNITS["cpu"], "memory_gib": UNITS["memory"]}
     units |= {resource: UNITS.get(resource, 1) for resource in extended_resources}
@@ -125,6 +134,7 @@ def read_table(path: str | Path, overcommit: float | None = None) -> Cluster:
 
     return replace(
         cluster,
+        notes=(*pm_table.notes, *vm_table.notes, *cluster.notes),
         overloads=tuple(overloads),
         hard_rules=tuple(_broken_rules(vms)),
         largest_vm=host_millicores,
@@ -132,25 +142,40 @@ def read_table(path: str | Path, overcommit: float | None = None) -> Cluster:
     )
 
 
-def is_table(path: Path, header: set[str]) -> bool:
+def is_table(path: Path, header: Sequence[str]) -> bool:
     """Return whether the path is one of the two files, given its header, or a folder with both."""
-    if header >= set(REQUIRED_COLUMNS):
+    if all(map(is_among(header), REQUIRED_COLUMNS)):
         return True
-    return exists(_table_path(path, "pms")) and exists(_table_path(path, "vms"))
+    return isdir(path) and all(_files_named(path, name) for name in ("pms", "vms"))
 
 
-def _table_path(folder: Path, name: str) -> Path:
-    gzip_path = folder / f"{name}.csv.gz"
-    return gzip_path if exists(gzip_path) else folder / f"{name}.csv"
+def _files_named(folder: Path, name: str) -> list[Path]:
+    return sorted(file for file in folder.glob("*") if file.name.lower() in (f"{name}.csv", f"{name}.csv.gz"))
 
 
-def _read_pm_rows(path: Path) -> tuple[list[CsvRow], list[str]]:
-    """Return the rows of `pms.csv`, and the names of its extended resources."""
-    header, rows = read_rows(path, REQUIRED_COLUMNS)
+def _table_path(path: Path, name: str) -> Path:
+    """Return the file `pms` or `vms`, given a folder or a file in it. Raises InputError if that leaves a choice."""
+    if not isdir(path) and path.name.lower() in (f"{name}.csv", f"{name}.csv.gz"):
+        return path
 
-    extended_resources = [column for column in header if column not in PM_COLUMNS]
-    for column in extended_resources:
-        if column in (*VM_COLUMNS, "memory"):
+    folder = path if isdir(path) else path.parent
+    first, *others = _files_named(folder, name) or [folder / f"{name}.csv"]
+    for other in others:
+        if read_content(other) != read_content(first):
+            raise InputError.saying(str(folder), f"{first.name} and {other.name} differ. Remove one of them")
+    return first
+
+
+def _is_number(column: str) -> bool:
+    return column not in TEXT_COLUMNS
+
+
+def _read_pm_rows(path: Path) -> tuple[Table, list[CsvRow]]:
+    table, rows = read_rows(path, REQUIRED_COLUMNS, (*PM_COLUMNS, *UNITS), _is_number)
+
+    is_reserved = is_among((*PM_COLUMNS, *VM_COLUMNS, "memory"))
+    for column in table.columns:
+        if column not in PM_COLUMNS and is_reserved(column):
             raise InputError(str(path), "header", column, f"one of {', '.join(PM_COLUMNS)} or another name")
 
     id_counts = Counter(row.name("id") for row in rows)
@@ -161,17 +186,17 @@ def _read_pm_rows(path: Path) -> tuple[list[CsvRow], list[str]]:
     unpriced_rows = [row for row in rows if not row["price"]]
     if 0 < len(unpriced_rows) < len(rows):  # such a machine would seem free, and attract all VMs
         raise unpriced_rows[0].require("price").error("a price, since other machines have one (0 if it is free)")
-    return rows, extended_resources
+    return table, rows
 
 
-def _read_vm_rows(path: Path, extended_resources: Sequence[str]) -> list[CsvRow]:
-    header, rows = read_rows(path, (*REQUIRED_COLUMNS, "pm"))
-
+def _read_vm_rows(path: Path, extended_resources: Sequence[str]) -> tuple[Table, list[CsvRow]]:
     known_columns = (*VM_COLUMNS, *extended_resources)
-    for column in header:
+    table, rows = read_rows(path, (*REQUIRED_COLUMNS, "pm"), known_columns, _is_number)
+
+    for column in table.columns:
         if column not in known_columns:
             raise InputError(str(path), "header", column, f"one of {', '.join(known_columns)}")
-    return rows
+    return table, rows
 
 
 def _validate_rounding(rows: Sequence[CsvRow], column: str, unit: int, *, round_up: bool) -> None:
@@ -213,6 +238,8 @@ def _parse_extended(row: CsvRow, resources: Sequence[str], *, round_up: bool) ->
 
 
 def _parse_names(row: CsvRow, column: str) -> list[str]:
+    if "," in row[column]:  # one name, or two?
+        raise row.require(column).error("names without commas, separated by semicolons")
     return [name.strip() for name in row[column].split(";") if name.strip()]
 
 
@@ -233,7 +260,7 @@ def _parse_pm(row: CsvRow, extended_resources: Sequence[str], default_ratio: flo
 
 
 def _parse_vm(row: CsvRow, extended_resources: Sequence[str], cells: tuple[int, ...], size: _Size) -> VM:
-    movable = _MOVABLE_VALUES.get(row["movable"].lower())
+    movable = truth_value(row["movable"] or True)
     if movable is None:
         raise row.require("movable").error("true or false")
     if size.cpu == 0 and size.memory == 0:

@@ -3,6 +3,7 @@
 import os
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path
 
@@ -17,14 +18,16 @@ from allocenv.problems.voting.instances.samples import (
     from_lists,
     stack_padded,
 )
-from allocenv.problems.voting.readers.records import FIELDS, SampleRecord, parse_record, read_fields, renamed
+from allocenv.problems.voting.readers.records import FIELDS, SampleRecord, parse_samples, renamed
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.columns import Table
 from allocenv.utils.files.folders import list_data, validate_distinct
-from allocenv.utils.files.graders import GraderCheck
-from allocenv.utils.files.io import FileVersion, missing_file, read_text
+from allocenv.utils.files.graders import RESPONSE_COLUMNS, GraderCheck
+from allocenv.utils.files.io import FileVersion, missing_file, read_content
 from allocenv.utils.files.names import data_name
 from allocenv.utils.files.paths import data_file, has_data
+from allocenv.utils.files.records import read_tables
 from allocenv.utils.files.tables import parse_columns
 from allocenv.utils.hashing import checksum, fingerprint
 
@@ -74,11 +77,16 @@ def _read_recordings(version: FileVersion, columns: str | None, is_published: bo
     default_dataset = data_name(version.path)
     column_of = parse_columns(columns, FIELDS, example="question=id,tokens=length")
 
-    groups: dict[tuple[str, str], dict[str, list[SampleRecord]]] = defaultdict(lambda: defaultdict(list))
+    known_columns = [*FIELDS, *MATH_COLUMNS.values(), *RESPONSE_COLUMNS, *column_of.values()]
     grader_check = GraderCheck()
-    for line, fields in read_fields(source, read_text(source)):
-        record = parse_record(source, line, _from_published_format(renamed(source, line, fields, column_of)))
-        grader_check.validate(source, line, fields, group=(record.dataset, record.model, record.question))
+    records = []
+    for table in read_tables(source, read_content(source), known_columns, may_be_unfinished=True):
+        samples = parse_samples(_from_published_format(renamed(table, column_of)))
+        grader_check.validate(table, [(sample.dataset, sample.model, sample.question) for sample in samples])
+        records += samples
+
+    groups: dict[tuple[str, str], dict[str, list[SampleRecord]]] = defaultdict(lambda: defaultdict(list))
+    for record in sorted(records, key=lambda record: record.line):
         groups[record.dataset or default_dataset, record.model][record.question].append(record)
 
     if not groups:
@@ -91,13 +99,14 @@ def _read_recordings(version: FileVersion, columns: str | None, is_published: bo
     )
 
 
-def _from_published_format(fields: Mapping[str, object]) -> Mapping[str, object]:
-    """Translate a record of one of the published files, which are recognised by their columns."""
-    if MATH_COLUMNS["answer"] in fields:
-        return {**fields, **{name: fields.get(column) for name, column in MATH_COLUMNS.items()}}
-    if fields.get("answer") == str(NO_ANSWER) and tuple(fields) == BOINF_COLUMNS:
-        return {**fields, "answer": None}
-    return fields
+def _from_published_format(table: Table) -> Table:
+    """Translate the table of one of the published files, which are recognised by their columns."""
+    if MATH_COLUMNS["answer"] in table.columns:
+        return replace(table, columns=table.columns | {name: table.column(old) for name, old in MATH_COLUMNS.items()})
+    if tuple(table.columns) == BOINF_COLUMNS:
+        answers = table.column("answer").map(lambda cell: None if cell == str(NO_ANSWER) else cell)
+        return replace(table, columns=table.columns | {"answer": answers})
+    return table
 
 
 def _to_recording(

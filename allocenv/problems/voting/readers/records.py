@@ -1,19 +1,21 @@
-"""The records of a file of samples, one per sample: CSV, or JSON Lines as in the log of `allocenv.vote`."""
+"""The records of a file of samples, one per sample, as in the log of `allocenv.vote`."""
 
-import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
+from dataclasses import replace
+from itertools import starmap
 from typing import NamedTuple
 
+import numpy as np
+
 from allocenv.utils.errors import InputError
-from allocenv.utils.files.tables import read_json_lines, read_records
+from allocenv.utils.files.columns import EMPTY_CELLS, Table, truth_value
+from allocenv.utils.files.numbers import with_plain_numbers
+from allocenv.utils.files.records import validate_not_nested
 
 REQUIRED_FIELDS = ("question", "answer", "tokens")
 FIELDS = (*REQUIRED_FIELDS, "correct", "score", "cut", "dataset", "model")
 MAX_SAMPLE_TOKENS = 10**8
 MAX_SCORE = 1e30  # scores are stored in 32 bits
-
-_EMPTY_VALUES = (None, "")
-_TRUTH_VALUES = {"1": True, "1.0": True, "true": True, "0": False, "0.0": False, "false": False}
 
 
 class SampleRecord(NamedTuple):
@@ -29,66 +31,50 @@ class SampleRecord(NamedTuple):
     score: float | None
 
 
-def read_fields(source: str, text: str) -> Iterator[tuple[int, Mapping[str, object]]]:
-    """Yield the line number and the fields of each record in a file's text. Raises InputError for a damaged line."""
-    if text.lstrip().startswith("{"):
-        return read_json_lines(source, text, may_be_unfinished=True)
-    return read_records(source, text)
-
-
-def renamed(source: str, line: int, cells: Mapping[str, object], column_of: Mapping[str, str]) -> Mapping[str, object]:
-    """Return a record with the columns of `--columns` under our names. Raises InputError if it lacks one."""
+def renamed(table: Table, column_of: Mapping[str, str]) -> Table:
+    """Return a table with the columns of `--columns` under our names. Raises InputError if it lacks one."""
     for column in column_of.values():
-        if column not in cells:
-            raise InputError(source, f"line {line}, fields", list(cells), f"{column}, which --columns names")
-    return {**cells, **{field: cells[column] for field, column in column_of.items()}}
+        _validate_has_column(table, column, f"{column}, which --columns names")
+    return replace(table, columns=table.columns | {field: table.columns[name] for field, name in column_of.items()})
 
 
-def parse_record(source: str, line: int, fields: Mapping[str, object]) -> SampleRecord:
-    """Check and convert the fields of a record, which may be text or JSON values. Raises InputError."""
+def parse_samples(table: Table) -> list[SampleRecord]:
+    """Check and convert the rows of a table, whose cells may be text or JSON values. Raises InputError."""
     for name in REQUIRED_FIELDS:
-        if name not in fields:
-            expected = f"a field `{name}` for each sample. If it has another name, pass --columns {name}=NAME"
-            raise InputError(source, f"line {line}, fields", list(fields), expected)
-    if fields["question"] in _EMPTY_VALUES:
-        raise InputError(source, f"line {line}, question", fields["question"], "the question's id")
+        expected = f"a field `{name}` for each sample. If it has another name, pass --columns {name}=NAME"
+        _validate_has_column(table, name, expected)
+    table = with_plain_numbers(table, ("tokens", "score", "correct", "cut"))
+    table.validate("question", table.column("question").is_filled(), "the question's id")
 
-    tokens = _number(fields["tokens"])
-    if not (1 <= tokens <= MAX_SAMPLE_TOKENS and tokens.is_integer()):
-        expected = f"a whole number from 1 to {MAX_SAMPLE_TOKENS:,}"
-        raise InputError(source, f"line {line}, tokens", fields["tokens"], expected)
+    tokens = table.column("tokens").numbers()
+    is_valid = (tokens >= 1) & (tokens <= MAX_SAMPLE_TOKENS) & (tokens == np.rint(tokens))
+    table.validate("tokens", is_valid, f"a whole number from 1 to {MAX_SAMPLE_TOKENS:,}")
 
-    score = None if fields.get("score") in _EMPTY_VALUES else _number(fields["score"])
-    if score is not None and not abs(score) <= MAX_SCORE:
-        raise InputError(source, f"line {line}, score", fields["score"], "a finite number")
+    scores = table.column("score").numbers()
+    has_score = table.column("score").is_filled()
+    table.validate("score", (np.abs(scores) <= MAX_SCORE) | ~has_score, "a finite number")
 
-    is_cut = _truth_value(source, line, fields, "cut")
-    return SampleRecord(
-        line=line,
-        dataset=str(fields.get("dataset") or ""),
-        model=str(fields.get("model") or ""),
-        question=str(fields["question"]),
-        answer=None if is_cut or fields["answer"] in _EMPTY_VALUES else str(fields["answer"]),
-        tokens=int(tokens),
-        correct=_truth_value(source, line, fields, "correct"),
-        score=score,
+    answers = table.column("answer").map(lambda cell: None if cell in EMPTY_CELLS else str(cell)).tolist()
+    rows = zip(
+        table.lines.tolist(),
+        *(table.column(name).map(lambda cell: str(cell or "")).tolist() for name in ("dataset", "model")),
+        table.column("question").map(str).tolist(),
+        [None if is_cut else answer for answer, is_cut in zip(answers, _truth_values(table, "cut"), strict=True)],
+        tokens.astype(np.int64).tolist(),
+        _truth_values(table, "correct"),
+        [score if is_given else None for score, is_given in zip(scores.tolist(), has_score.tolist(), strict=True)],
+        strict=True,
     )
+    return list(starmap(SampleRecord, rows))
 
 
-def _number(value: object) -> float:
-    """Return the value as a number, or NaN if it is none."""
-    try:
-        return float(str(value))
-    except ValueError:
-        return math.nan
+def _validate_has_column(table: Table, name: str, expected: str) -> None:
+    if name not in table.columns:
+        validate_not_nested(table)
+        raise InputError(table.source, f"line {table.lines[0]}, fields", list(table.columns), expected)
 
 
-def _truth_value(source: str, line: int, fields: Mapping[str, object], name: str) -> bool | None:
-    value = fields.get(name)
-    if value in _EMPTY_VALUES:
-        return None
-
-    truth_value = _TRUTH_VALUES.get(str(value).lower())
-    if truth_value is None:
-        raise InputError(source, f"line {line}, {name}", value, "true, false, 1 or 0")
-    return truth_value
+def _truth_values(table: Table, name: str) -> list[bool | None]:
+    truth_values = table.column(name).map(truth_value)
+    table.validate(name, truth_values.is_filled() | ~table.column(name).is_filled(), "true, false, 1 or 0")
+    return truth_values.tolist()

@@ -19,14 +19,17 @@ def read_prices(path: Path) -> Prices:
     """Read a CSV file with the columns `instance_type`, `price` (per hour) and, for spot instances, `capacity_type`.
 
     Raises:
-        InputError: a missing column or an invalid price.
+        InputError: a missing column, an invalid price, or two different prices for one type.
     """
-    _, rows = read_rows(path, ("instance_type", "price"))
+    _, rows = read_rows(path, ("instance_type", "price"), ("capacity_type",), is_number="price".__eq__)
 
-    prices = {}
+    prices: dict[tuple[str, str], float] = {}
     for row in rows:
         key = (row.name("instance_type"), _normalise_capacity_type(row["capacity_type"]))
-        prices[key] = row.require("price").real(0, MAX_PRICE)
+        price = row.require("price").real(0, MAX_PRICE)
+        if prices.setdefault(key, price) != price:
+            expected = f"one price for {key[0]}, which costs {prices[key]:g} on an earlier line: remove one of the two"
+            raise row.require("price").error(expected)
     return prices
 
 
@@ -65,4 +68,4 @@ def _first_label(node: Node, keys: Sequence[str]) -> str:
 
 def _normalise_capacity_type(capacity_type: str) -> str:
     """Spell EKS's `ON_DEMAND` as Karpenter does: `on-demand`."""
-    return capacity_type.lower().replace("_", "-")
+    return capacity_type.lower().replace("_", "-").replace(" ", "-")
