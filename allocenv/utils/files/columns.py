@@ -16,7 +16,6 @@ import numpy as np
 from numpy.typing import DTypeLike, NDArray
 
 from allocenv.utils.errors import InputError
-from allocenv.utils.notes import Note
 
 EMPTY_CELLS = ("", None)
 
@@ -122,7 +121,6 @@ class Table:
     lines: NDArray[np.int64]  # [R]  the line on which each row begins
     header_line: int
     separator: str = ""  # empty unless the file is CSV
-    notes: tuple[Note, ...] = ()
 
     def __len__(self) -> int:
         return len(self.lines)

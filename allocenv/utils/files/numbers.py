@@ -1,10 +1,10 @@
 """Numbers as spreadsheets write them: with a decimal comma, or with marks between the thousands."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from dataclasses import replace
 
-from allocenv.utils.files.columns import Table
+from allocenv.utils.files.columns import Column, Table
 
 _DECIMAL_COMMA = re.compile(r"([+-]?(?:\d+|\d{1,3}(?:[.'\s]\d{3})+)),(\d+(?:[eE][+-]?\d+)?)")
 _DECIMAL_POINT = re.compile(r"[+-]?\d*\.\d+")
@@ -24,8 +24,13 @@ def plain_number(cell: str) -> str:
     return cell
 
 
-def with_plain_numbers(table: Table, names: Iterable[str]) -> Table:
-    """Return the table with `plain_number` applied to those of these columns that it has.
+def with_plain_numbers(table: Table, names: Iterable[str], whole: Container[str] = ()) -> Table:
+    """Return the table with `plain_number` applied to those of the named columns that it has.
+
+    Args:
+        table: the table.
+        names: the columns that hold numbers.
+        whole: those of them that hold integers. There, 1,234 has only one reading.
 
     Raises:
         InputError: the mark in a number such as 1,200 may separate thousands.
@@ -36,21 +41,25 @@ def with_plain_numbers(table: Table, names: Iterable[str]) -> Table:
     columns = dict(table.columns)
     for name in filter(columns.__contains__, names):
         if table.separator != "," or _UNUSUAL_MARK.search(";".join(columns[name].values)):
-            _validate_one_reading(table, name)
-            columns[name] = columns[name].map(plain_number)
+            columns[name] = _with_one_reading(table, name, name in whole).map(plain_number)
     return replace(table, columns=columns)
 
 
-def _validate_one_reading(table: Table, name: str) -> None:
+def _with_one_reading(table: Table, name: str, is_whole: bool) -> Column:
+    """Return a column in which a number such as 1,200 has decimals. Raises InputError if that is in doubt."""
     column = table.columns[name]
-    doubtful = list(filter(None, map(_THOUSANDS_OR_DECIMALS.fullmatch, column.values)))
-    decimal_mark = _decimal_mark(table) if doubtful else ""
+    matches = list(filter(None, map(_THOUSANDS_OR_DECIMALS.fullmatch, column.values)))
+    decimal_mark = _decimal_mark(table) if matches else ""
+    integers = {
+        match.string: match.string.replace(match["mark"], "") for match in matches if match["mark"] != decimal_mark
+    }
 
-    for match in doubtful:
-        if match["mark"] != decimal_mark:
-            readings = f"{match.string.replace(match['mark'], '')} or {match.string}0"
-            is_other_cell = column.convert(match.string.__ne__, bool)
-            table.validate(name, is_other_cell, f"a number that has only one reading: write {readings}")
+    if integers and not (is_whole and any(int(integer) % 1000 for integer in integers.values())):
+        row = int(column.convert(integers.__contains__, bool).argmax())
+        raise table.error(
+            row, name, f"a number that has only one reading: write {integers[column[row]]} or {column[row]}0"
+        )
+    return column.map(lambda cell: integers.get(cell, cell))
 
 
 def _decimal_mark(table: Table) -> str:

@@ -11,14 +11,15 @@ from typing import Literal, TypeAlias
 from unicodedata import normalize
 
 import numpy as np
+from numpy.typing import NDArray
 
+from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import InputError, UserError, one_line
 from allocenv.utils.files.columns import Column, ColumnBuilder, Table, to_number
 from allocenv.utils.files.headers import Header, find_header, is_among, match_names, n_filled, plain_name
 from allocenv.utils.files.io import not_unicode, open_text
 from allocenv.utils.files.numbers import plain_number
 from allocenv.utils.limits import FILE_BYTES, TABLE_ROWS, validate_size
-from allocenv.utils.notes import Note, Weight
 
 HEAD_CHARACTERS = 1 << 16  # the header begins within these
 BATCH_ROWS = 512  # few enough to stay in the processor's cache
@@ -74,6 +75,8 @@ def read_table(
 
     _validate_title(table, header)
     _validate_no_totals(table)
+    if header.title:
+        warn_once(f"{one_line(source)}: the header is on line {header.line}; what is above it is skipped.")
     return _with_names(table, header.names, fields, ignores_others)
 
 
@@ -143,11 +146,10 @@ def _collect(source: str, header: Header, rows: Iterator[tuple[int, list[str]]],
         raise _length_error(source, first_lines[max(first_lines)], max(first_lines), width)
 
     columns = {str(index): builder.build().map(_clean) for index, builder in enumerate(builders, 1)}
-    title_notes = tuple(
-        Note(f"Line {line} of {source} is above the header, and is skipped.", Weight.DETAIL) for line in header.title
-    )
-    table = Table(source, columns, np.concatenate(lines), header.line, header.separator, title_notes)
-    return table.select(~_rows_equal_to(table, [""] * width) & ~_rows_equal_to(table, header.names))
+    table = Table(source, columns, np.concatenate(lines), header.line, header.separator)
+    is_data = ~_rows_equal_to(table, [""] * width) & ~_rows_equal_to(table, header.names)
+    _validate_no_footer(table, np.flatnonzero(is_data))
+    return table.select(is_data)
 
 
 def _fit_row(
@@ -169,7 +171,7 @@ def _length_error(source: str, line: int, n_cells: int, width: int) -> InputErro
     return InputError(source, f"line {line}", f"{n_cells} cells", f"{width}, as in the header")
 
 
-def _rows_equal_to(table: Table, cells: Sequence[str]) -> np.ndarray:
+def _rows_equal_to(table: Table, cells: Sequence[str]) -> NDArray[np.bool_]:
     is_equal = np.ones(len(table), np.bool_)
     for column, cell in zip(table.columns.values(), cells, strict=True):
         if is_equal.any():
@@ -213,6 +215,19 @@ def _validate_title(table: Table, header: Header) -> None:
         if has_numbers_alike and any(map(_is_number, cells)) and n_filled(cells) > 1:
             expected = f"a title, since the header is on line {header.line}. Move this row below it, or remove it"
             raise InputError(table.source, f"line {line}", ", ".join(cells), expected)
+
+
+def _validate_no_footer(table: Table, data_rows: NDArray[np.int64]) -> None:
+    """Raise InputError if a lone cell stands apart below rows that all have several. It may be a remark, or data."""
+    is_apart = np.diff(data_rows) > 1
+    if is_apart.sum() == 1:
+        start = int(is_apart.argmax()) + 1
+        n_cells = np.sum([column.is_filled()[data_rows] for column in table.columns.values()], axis=0)
+        if (n_cells[start:] == 1).all() and (n_cells[:start] > 1).all():
+            row = data_rows[start]
+            found = "".join(column[row] for column in table.columns.values())
+            expected = "data, and no remark below the table. Remove it, or the empty row above it if it is data"
+            raise InputError(table.source, f"line {table.lines[row]}", found, expected)
 
 
 def _validate_no_totals(table: Table) -> None:

@@ -50,8 +50,8 @@ def test_a_byte_order_mark_is_dropped(tmp_path: Path) -> None:
     assert read_text(tmp_path / "a") == "id"
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-16", "cp1252"])
-def test_text_is_read_in_the_encodings_of_windows(tmp_path: Path, encoding: str) -> None:
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
+def test_text_is_read_as_its_byte_order_mark_says(tmp_path: Path, encoding: str) -> None:
     (tmp_path / "a").write_bytes("Müller – 5 €".encode(encoding))
 
     assert read_text(tmp_path / "a") == "Müller – 5 €"
@@ -64,8 +64,9 @@ def test_text_is_read_in_the_encodings_of_windows(tmp_path: Path, encoding: str)
         (gzip.compress(b"x" * 1000, mtime=0)[:-9], "a complete gzip, bzip2, xz or zstd file"),
         (b"\x1f\x8b", "a complete gzip, bzip2, xz or zstd file"),
         (b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\x03\xff\xff\xff", "a complete gzip, bzip2, xz or zstd file"),
-        (b"abc\xff\x00def", "byte 3"),
-        ("Müller, Hô".encode()[:-1], "byte 10"),
+        (b"abc\xff\x00def", "line 1: found .*, expected UTF-8"),
+        ("Müller, Hô".encode()[:-1], "line 1: found .*, expected UTF-8"),
+        ("id\nŁukasz".encode("cp1250"), 'line 2: found .* "CSV UTF-8"'),
     ],
 )
 def test_an_unreadable_file_is_named(tmp_path: Path, content: bytes | None, expected: str) -> None:

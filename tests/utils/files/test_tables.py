@@ -1,58 +1,116 @@
-"""Tables are read as spreadsheets export them."""
+"""`read_table` finds the header and the columns, and refuses whatever has two readings."""
+
+import json
 
 import pytest
 
 from allocenv.utils.errors import InputError
-from allocenv.utils.files.tables import read_cells, read_records
+from allocenv.utils.files.numbers import with_plain_numbers
+from allocenv.utils.files.records import read_tables
+from allocenv.utils.files.tables import BATCH_ROWS, read_table
+
+FIELDS = ("id", "km", "place")
+
+
+def read(text, whole=(), **options):
+    return list(with_plain_numbers(read_table("a.csv", text.encode(), FIELDS, **options), ["km"], whole).records())
 
 
 @pytest.mark.parametrize(
     "text",
     [
         'id,km,place\na,7.5,"Basel, Süd"\n\nb,1234.5,\n',
+        'id,km,place\na,"7,5","Basel, Süd"\n\nb,"1,234.5",\n',
         'id ; km;place;;\r\n a;7,5;"Basel, Süd";;\r\n;;;;\r\nb;1.234,5;;;\r\n',
         "id\tkm\tplace\na\t7,5\tBasel, Su\u0308d\n\nb\t1234,5\t\n",
+        ',ID,Km,PLACE\n0,a,7.5,"Basel, Süd"\n,ID,Km,PLACE\n1,b,1 234.5,\n',
     ],
 )
-def test_separators_decimal_commas_and_empty_lines_make_no_difference(text: str) -> None:
-    expected = [(2, {"id": "a", "km": "7.5", "place": "Basel, Süd"}), (4, {"id": "b", "km": "1234.5", "place": ""})]
-
-    assert list(read_records("a.csv", text)) == expected
-
-
-def test_cells_can_be_read_verbatim() -> None:
-    assert next(read_records("a.csv", "km\tid\n7,5\ta", as_written=True))[1]["km"] == "7,5"
-
-
-def test_line_numbers_count_breaks_within_quotes_and_the_line_that_names_the_separator() -> None:
-    assert list(read_cells("a.csv", 'sep=;\nid;place\na;"Basel\nSüd"\nb;x\n')) == [
-        (2, ["id", "place"]),
-        (3, ["a", "Basel\nSüd"]),
-        (5, ["b", "x"]),
+def test_separators_decimal_commas_and_empty_lines_make_no_difference(text):
+    assert read(text) == [
+        (2, {"id": "a", "km": "7.5", "place": "Basel, Süd"}),
+        (4, {"id": "b", "km": "1234.5", "place": ""}),
     ]
+
+
+def test_text_keeps_its_commas():
+    assert read("km;id\n7,5;7,5") == [(2, {"km": "7.5", "id": "7,5"})]
+
+
+def test_line_numbers_count_titles_and_breaks_within_quotes():
+    text = 'sep=;\n"Best" places, by km\nid;place\na;"Basel\nSüd"\n' + "b;x\n" * 2 * BATCH_ROWS
+
+    assert [line for line, _ in read(text)] == [4, *range(6, 6 + 2 * BATCH_ROWS)]
+
+
+def test_a_table_within_a_cell_is_not_the_header():
+    assert read('id\n"see\nid|km|place\n"\n') == [(2, {"id": "see\nid|km|place"})]
+
+
+def test_a_single_column_may_hold_semicolons():
+    assert read("Our places\nplace\na;b\n") == [(3, {"place": "a;b"})]
+
+
+def test_an_exact_name_outranks_another_spelling():
+    assert read("KM,km\n1,2\n") == [(2, {"KM": "1", "km": "2"})]
+
+
+def test_a_cell_may_have_any_length():
+    assert len(read(f"id,place\na,{'x' * 10**6}\n")[0][1]["place"]) == 10**6
 
 
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ("id;x;id\na;1;2\n", "a.csv: line 1, column: found 'id', expected each column once"),
-        ("id;x\na;1\nb\n", "a.csv: line 3: found '1 cells', expected 2"),
-        ("id;x\na;1\nb;2;3\n", "a.csv: line 3: found '3 cells', expected 2"),
-        ('id;x\n"a;1\nb;2\n', "a.csv: line 2: found"),
+        ("id;x;id\na;1;2\n", "line 1, column: found 'id', expected each column once"),
+        ("ID;Id\na;1\n", "line 1, column: found 'id', expected each column once"),
+        ("id;x\na;1\nb\n", "line 3: found '1 cells', expected 2"),
+        ("id;x\na;1\nb;2;3\n", "line 3: found '3 cells', expected 2"),
+        ('id;x\n"a;1\nb;2\n', "line 2: found"),
+        ("id,km,\na,1,\nb,2,urgent\n", "line 3, field 3: found 'urgent', expected an empty cell"),
+        ("id,km\na,1\nb,2\nTOTAL:,99\n\n", "line 4: found 'TOTAL:', expected data, and no row of totals"),
+        ("id,km\nSum,3\na,1\nb,2\n", "line 2: found 'Sum', expected data, and no row of totals"),
+        ("km,id\n1,a\n2,b\n3,Total\n", "line 4: found 'Total', expected data, and no row of totals"),
+        ("id,km\na,1\n,\nExported by Ana,\n", "line 4: found 'Exported by Ana', expected data, and no remark"),
+        ("a,1\nid,km\nz,2\n", "line 1: found 'a, 1', expected a title"),
+        ("id\tkm\na\t1,200\n", "line 2, field km: found '1,200', expected a number that has only one reading"),
+        ("id;km\na;1.200\nb;7,5\n", "line 2, field km: found '1.200', expected a number that has only one reading"),
+        ("id;km\na;1.200\n", "line 2, field km: found '1.200', expected a number that has only one reading"),
+        ("i\0d\0\n\0", "line 1: found '\\x00', expected UTF-8 text"),
     ],
 )
-def test_errors_name_the_line(text: str, expected: str) -> None:
+def test_errors_name_the_line(text, expected):
     with pytest.raises(InputError) as caught:
-        list(read_records("a.csv", text))
-    assert str(caught.value).startswith(expected)
+        read(text)
+    assert str(caught.value).startswith(f"a.csv: {expected}")
 
 
-@pytest.mark.parametrize("text", ["id\tkm\na\t1,200\n", "id;km\na;1.200\nb;7,5\n"])
-def test_a_mark_that_may_separate_thousands_is_refused(text: str) -> None:
-    with pytest.raises(InputError, match=r"line 2: found '1.200', expected .* write 1200 or 1.2000"):
-        list(read_records("a.csv", text))
+@pytest.mark.parametrize(
+    "rows", ["a,1\nb,2\nc,3", "a,1\nsum,5\nc,3", "a,1\nsum,1\nsum,0", "a,1\nb,2\nTotal Energies,3"]
+)
+def test_neither_a_sum_nor_a_name_alone_makes_a_row_of_totals(rows):
+    assert len(read(f"id,km\n{rows}\n")) == 3
 
 
 @pytest.mark.parametrize("text", ["id\tkm\na\t1,200\nb\t7,5\n", "id;km\na;1,200\n", "id;km\na;1.200\nb;7.5\n"])
-def test_a_mark_is_a_decimal_mark_if_the_rest_of_the_table_shows_it(text: str) -> None:
-    assert float(next(read_records("a.csv", text))[1]["km"]) == 1.2
+def test_a_mark_is_a_decimal_mark_if_the_rest_of_the_table_shows_it(text):
+    assert float(read(text)[0][1]["km"]) == 1.2
+
+
+def test_a_count_has_no_decimals():
+    assert [cells["km"] for _, cells in read("id;km\na;1.000\nb;2.345\n", whole=["km"])] == ["1000", "2345"]
+
+
+def test_a_surplus_cell_in_some_rows_may_be_a_shift():
+    assert len(read("id,km\na,1,\nb,2,\n", row_length="same")) == 2
+    with pytest.raises(InputError, match="line 3: found '3 cells', expected 2"):
+        read("id,km\na,1\nb,2,\n", row_length="same")
+
+
+def test_json_values_keep_their_types_and_records_their_lines():
+    records = [{"ID": 1}, {"km": 2}, {"ID": True}, {"ID": 1.0}, {"ID": [1]}, {"ID": "1"}]
+
+    ids, lengths = read_tables("a.jsonl", "\n".join(map(json.dumps, records)).encode(), FIELDS)
+
+    assert repr(ids.column("id").tolist()) == "[1, True, 1.0, [1], '1']"
+    assert (ids.lines.tolist(), lengths.lines.tolist()) == ([1, 3, 4, 5, 6], [2])

@@ -156,7 +156,6 @@ class _HistoryReader:
 
         self.files: list[LogRows] = []
         self.headers: list[LogHeader] = []
-        self.table_notes: list[Note] = []
         self.question_index: dict[QuestionFields, int] = {}
         self.source_of: dict[int, str] = {}  # by question; its first line decides
         self.has_steps: bool | None = None  # the first line decides
@@ -203,7 +202,7 @@ class _HistoryReader:
             order = order[np.lexsort((_ranks(question_names)[visits.question[order]], visits.step[order]))]
         visits = visits.select(order)
 
-        notes += self.table_notes + self._column_notes(visits, bool(distinct_rewards)) + _repetition_notes(rows)
+        notes += self._column_notes(visits, bool(distinct_rewards)) + _repetition_notes(rows)
         self._reject_group_means(visits, distinct_rewards)
         n_correct, reward_notes = _count_correct(rows, visit_of, order)
         n_correct += visits.n_correct
@@ -231,9 +230,9 @@ class _HistoryReader:
 
     def _read_table(self, table: Table) -> LogRows:
         header = match_columns(table, self.overrides)
-        table = with_plain_numbers(table, header.numeric_columns)
+        counts = [column for field, column in header.column_of.items() if field in ("rollouts", "tokens")]
+        table = with_plain_numbers(table, header.numeric_columns, whole=counts)
         self.headers.append(header)
-        self.table_notes += table.notes
 
         question = self._read_questions(table, header)
         step = self._read_steps(table, header)

@@ -72,7 +72,6 @@ def read_mission_file(
 
     file = parser.finish(source, entity_records, task_records)
     file.separator = output_separator(task_table)
-    file.notes = (*entity_table.notes, *task_table.notes)
     return file
 
 

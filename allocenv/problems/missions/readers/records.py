@@ -8,7 +8,6 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.utils.errors import InputError
-from allocenv.utils.notes import Note
 
 PARTS_PER_UNIT = 1000  # amounts are scaled to thousandths if any is fractional
 AMOUNT_FIELDS = ("abilities", "needs", "levels")
@@ -47,7 +46,6 @@ class MissionFile:
     abilities: tuple[str, ...]  # the ability names; each of AMOUNT_FIELDS is a list in this order
     uses_clock_times: bool = False  # if so, all times are minutes since midnight
     separator: str = ","  # the CSV separator of the input tables
-    notes: tuple[Note, ...] = ()  # what was skipped in them
 
     @property
     def records(self) -> list[MissionRecord]:

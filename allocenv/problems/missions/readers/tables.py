@@ -62,7 +62,9 @@ def read_mission_table(source: str, kind: TableKind, carry: Sequence[str]) -> Ta
     if len(table) == 0:
         raise InputError(source, "rows", 0, "at least one")
 
-    numbers = [name for name, field in kind.fields.items() if field.parse not in (parse_text, parse_names)]
+    # Between commas, "1,5" in a list may be two numbers.
+    others = (parse_text, parse_names, *((parse_amounts, parse_window) if table.separator == "," else ()))
+    numbers = [name for name, field in kind.fields.items() if field.parse not in others]
     return with_plain_numbers(table, [*numbers, *LONLAT_ALIASES, *filter(_AMOUNT_COLUMN.fullmatch, table.columns)])
 
 

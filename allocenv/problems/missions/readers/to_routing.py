@@ -93,7 +93,7 @@ def to_routing_mission(file: MissionFile, horizon: float | None = None, speed: f
         precedences=_precedences(tasks),
         objective=settings.get("objective", "finish"),
     )
-    return RoutingMission(file, problem, tuple(entities), tuple(tasks), (*file.notes, *notes), origin)
+    return RoutingMission(file, problem, tuple(entities), tuple(tasks), tuple(notes), origin)
 
 
 def _preference(entity: MissionRecord) -> tuple[float, int]:

@@ -192,7 +192,7 @@ def _guess_time_unit(name: str, column: list[str]) -> str:
     if units:
         return units[-1]
 
-    has_microseconds = any(len(field.partition(".")[2]) >= 6 and "." in readings(field) for field in column)
+    has_microseconds = any(re.search(r"[.,]\d{6}", field) and readings(field) for field in column)
     return "s" if has_microseconds else "UNIT"
 
 

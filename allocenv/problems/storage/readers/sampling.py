@@ -95,7 +95,8 @@ def columns_for_file(
     if require_all_columns:
         n_columns = len(columns.roles)
         has_process_name = splits_at_spaces and SKIPPED in columns.roles[: min(numeric_columns)]  # may contain spaces
-        if n_fields < n_columns or (n_fields > n_columns and not has_process_name):
+        has_surplus = n_fields > n_columns and any(any(row[n_columns:]) for row in sample.rows)
+        if n_fields < n_columns or (has_surplus and not has_process_name):
             raise InputError(path, "columns", n_fields, f"{n_columns}: {description}")
         n_fields = n_columns
 
@@ -104,7 +105,9 @@ def columns_for_file(
         header_lines=sample.header_lines,
         n_expected_words=n_fields if splits_at_spaces else 0,
     )
-    columns = with_notation(columns, [row for row in sample.rows if len(row) == n_fields])
+    columns = with_notation(
+        columns, [row for row in sample.rows if len(row) == n_fields or (len(row) > n_fields and not row[-1])]
+    )
 
     if "time" in columns.roles and columns.time_unit == "ns":
         _validate_whole_nanoseconds(path, description, columns, sample)

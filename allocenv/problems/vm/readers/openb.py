@@ -141,7 +141,7 @@ def _has_columns(path: Path, columns: Sequence[str]) -> bool:
 
 
 def _read_nodes(path: Path) -> list[_Node]:
-    _, rows = read_rows(path, NODE_COLUMNS, (), NUMBER_COLUMNS.__contains__)
+    _, rows = read_rows(path, NODE_COLUMNS, (), NUMBER_COLUMNS.__contains__, are_whole=True)
     if not rows:
         raise InputError(str(path), "nodes", 0, "at least one")
 
@@ -164,7 +164,7 @@ def _to_pm(node: _Node) -> PM:
 
 def _read_pods(path: Path) -> list[_Pod]:
     """Return the pods in order of creation."""
-    _, rows = read_rows(path, POD_COLUMNS, (), NUMBER_COLUMNS.__contains__)
+    _, rows = read_rows(path, POD_COLUMNS, (), NUMBER_COLUMNS.__contains__, are_whole=True)
     rows.sort(key=lambda row: row.require("creation_time").integer(0, MAX_CREATION_TIME))
     return [_parse_pod(row) for row in rows]
 

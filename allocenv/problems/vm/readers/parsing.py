@@ -104,9 +104,15 @@ def memoized(parse: Callable[[Field], T]) -> Callable[[Field], T]:
 
 
 def read_rows(
-    path: str | Path, required: Sequence[str], optional: Sequence[str], is_number: Callable[[str], bool]
-) -> tuple[Table, list[CsvRow]]:
-    """Return the table in a CSV file, and its rows. `is_number` tells by its name whether a column holds numbers.
+    path: str | Path,
+    required: Sequence[str],
+    optional: Sequence[str],
+    is_number: Callable[[str], bool],
+    are_whole: bool = False,
+) -> tuple[list[str], list[CsvRow]]:
+    """Return the column names and the rows of a CSV file.
+
+    `is_number` tells by its name whether a column holds numbers, and `are_whole` whether all of these are integers.
 
     Raises:
         InputError: a `required` column is missing, a cell is not printable, or `read_table` rejects the file.
@@ -114,7 +120,8 @@ def read_rows(
     source = str(path)
     table = read_table(source, read_content(path), (*required, *optional), row_length="same")
     validate_columns(table, required)
-    table = with_plain_numbers(table, filter(is_number, table.columns))
+    numbers = list(filter(is_number, table.columns))
+    table = with_plain_numbers(table, numbers, whole=numbers if are_whole else ())
     rows = to_rows(table)
 
     for name, column in table.columns.items():
@@ -122,7 +129,7 @@ def read_rows(
             raise InputError(source, "header", name, "printable text")
         for row in np.flatnonzero(~column.convert(str.isprintable, np.bool_)):
             raise rows[row].require(name).error("printable text")
-    return table, rows
+    return list(table.columns), rows
 
 
 def to_rows(table: Table) -> list[CsvRow]:

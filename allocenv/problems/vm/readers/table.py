@@ -50,7 +50,7 @@ from allocenv.problems.vm.readers.fields import CsvRow
 from allocenv.problems.vm.readers.overcommit import MAX_RATIO, raise_overloaded_capacity
 from allocenv.problems.vm.readers.parsing import read_rows
 from allocenv.utils.errors import InputError
-from allocenv.utils.files.columns import Table, truth_value
+from allocenv.utils.files.columns import truth_value
 from allocenv.utils.files.headers import is_among
 from allocenv.utils.files.io import read_content
 
@@ -110,10 +110,9 @@ def read_table(path: str | Path, overcommit: float | None = None) -> Cluster:
         reason = "a snapshot is read from pms.csv and vms.csv, so this file would be ignored"
         raise InputError.saying(str(path), f"{reason}. Give each snapshot a folder of its own, with those names")
 
-    pm_table, pm_rows = _read_pm_rows(pm_path)
-    extended_resources = [column for column in pm_table.columns if column not in PM_COLUMNS]
+    pm_rows, extended_resources = _read_pm_rows(pm_path)
     pms = {row["id"]: _parse_pm(row, extended_resources, overcommit or 1.0) for row in pm_rows}
-    vm_table, vm_rows = _read_vm_rows(vm_path, extended_resources)
+    vm_rows = _read_vm_rows(vm_path, extended_resources)
 
     units = {"cpu": UNITS["cpu"], "memory_gib": UNITS["memory"]}
     units |= {resource: UNITS.get(resource, 1) for resource in extended_resources}
@@ -134,7 +133,6 @@ def read_table(path: str | Path, overcommit: float | None = None) -> Cluster:
 
     return replace(
         cluster,
-        notes=(*pm_table.notes, *vm_table.notes, *cluster.notes),
         overloads=tuple(overloads),
         hard_rules=tuple(_broken_rules(vms)),
         largest_vm=host_millicores,
@@ -170,12 +168,14 @@ def _is_number(column: str) -> bool:
     return column not in TEXT_COLUMNS
 
 
-def _read_pm_rows(path: Path) -> tuple[Table, list[CsvRow]]:
-    table, rows = read_rows(path, REQUIRED_COLUMNS, (*PM_COLUMNS, *UNITS), _is_number)
+def _read_pm_rows(path: Path) -> tuple[list[CsvRow], list[str]]:
+    """Return the rows of `pms.csv`, and the names of its extended resources."""
+    header, rows = read_rows(path, REQUIRED_COLUMNS, (*PM_COLUMNS, *UNITS), _is_number)
 
     is_reserved = is_among((*PM_COLUMNS, *VM_COLUMNS, "memory"))
-    for column in table.columns:
-        if column not in PM_COLUMNS and is_reserved(column):
+    extended_resources = [column for column in header if column not in PM_COLUMNS]
+    for column in extended_resources:
+        if is_reserved(column):
             raise InputError(str(path), "header", column, f"one of {', '.join(PM_COLUMNS)} or another name")
 
     id_counts = Counter(row.name("id") for row in rows)
@@ -186,17 +186,17 @@ def _read_pm_rows(path: Path) -> tuple[Table, list[CsvRow]]:
     unpriced_rows = [row for row in rows if not row["price"]]
     if 0 < len(unpriced_rows) < len(rows):  # such a machine would seem free, and attract all VMs
         raise unpriced_rows[0].require("price").error("a price, since other machines have one (0 if it is free)")
-    return table, rows
+    return rows, extended_resources
 
 
-def _read_vm_rows(path: Path, extended_resources: Sequence[str]) -> tuple[Table, list[CsvRow]]:
+def _read_vm_rows(path: Path, extended_resources: Sequence[str]) -> list[CsvRow]:
     known_columns = (*VM_COLUMNS, *extended_resources)
-    table, rows = read_rows(path, (*REQUIRED_COLUMNS, "pm"), known_columns, _is_number)
+    header, rows = read_rows(path, (*REQUIRED_COLUMNS, "pm"), known_columns, _is_number)
 
-    for column in table.columns:
+    for column in header:
         if column not in known_columns:
             raise InputError(str(path), "header", column, f"one of {', '.join(known_columns)}")
-    return table, rows
+    return rows
 
 
 def _validate_rounding(rows: Sequence[CsvRow], column: str, unit: int, *, round_up: bool) -> None:

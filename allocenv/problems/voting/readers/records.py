@@ -43,7 +43,7 @@ def parse_samples(table: Table) -> list[SampleRecord]:
     for name in REQUIRED_FIELDS:
         expected = f"a field `{name}` for each sample. If it has another name, pass --columns {name}=NAME"
         _validate_has_column(table, name, expected)
-    table = with_plain_numbers(table, ("tokens", "score", "correct", "cut"))
+    table = with_plain_numbers(table, ("tokens", "score", "correct", "cut"), whole=["tokens"])
     table.validate("question", table.column("question").is_filled(), "the question's id")
 
     tokens = table.column("tokens").numbers()

@@ -80,7 +80,7 @@ def test_a_vm_without_numa_nodes_takes_the_fullest_node_that_has_room(tmp_path: 
     ("file", "old", "new", "message"),
     [
         ("pms.csv", "cpu", "cores", "rack, status, gpu', expected a column cpu"),
-        ("pms.csv", "gpu", "cpu", "header: found 'cpu', expected a different name for each column"),
+        ("pms.csv", "gpu", "cpu", "line 1, column: found 'cpu', expected each column once"),
         ("pms.csv", "gpu", "movable", "header: found 'movable', expected one of id"),
         ("vms.csv", "cost", "price", "header: found 'price', expected one of id, pm"),
         ("pms.csv", "h2,32", "h2,many", "pms.csv: line 3, column cpu: found 'many', expected a number"),
