@@ -60,11 +60,12 @@ def test_rows_are_counted_before_they_are_parsed(tmp_path, line):
         read_history(tmp_path / "a")
 
 
-def test_line_breaks_within_quotes_are_no_rows(monkeypatch):
+def test_line_breaks_within_quotes_are_no_rows(tmp_path, monkeypatch):
     monkeypatch.setattr(tables, "TABLE_ROWS", limits.TABLE_ROWS._replace(maximum=2))
-    monkeypatch.setattr(tables, "BLOCK_BYTES", 3)
+    monkeypatch.setattr(io, "_BLOCK_BYTES", 3)
+    (tmp_path / "a").write_bytes(b'id\n"a\n\n\n\n\n\n\nb"\n"c\nd"\n')
 
-    assert len(tables.read_table("a", b'id\n"a\n\n\n\n\n\n\nb"\n"c\nd"\n', ["id"])) == 2
+    assert len(tables.read_table("a", tables.read_table_content(tmp_path / "a"), ["id"])) == 2
 
 
 @pytest.mark.slow

@@ -130,7 +130,7 @@ def generate_command(
     else:
         workload = workload.with_requests(requests or DEFAULT_REQUESTS)
 
-    validate_size("--requests" if requests else "--hours", workload.requests, GENERATED_REQUESTS)
+    validate_size("--requests" if requests else "--hours", requests or workload.requests, GENERATED_REQUESTS)
     trace = generate(workload, np.random.default_rng(seed))
     write_trace(trace, out, format)
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from allocenv.tools.voting.answers import normalise
 from allocenv.tools.voting.sampling import Question
 from allocenv.utils.errors import InputError
-from allocenv.utils.files.io import read_content, read_text
+from allocenv.utils.files.io import read_text
 from allocenv.utils.files.records import Records, read_tables, validate_not_nested
 
 # The accepted names of each field, in order of preference.
@@ -51,7 +51,7 @@ def _read_fields(path: Path) -> Records:
         numbered_lines = enumerate(read_text(path).split("\n"), start=1)
         return ((number, {TEXT_FIELDS[0]: line.strip()}) for number, line in numbered_lines if line.strip())
 
-    tables = read_tables(str(path), read_content(path), (*TEXT_FIELDS, *ID_FIELDS, *REFERENCE_FIELDS))
+    tables = read_tables(str(path), (*TEXT_FIELDS, *ID_FIELDS, *REFERENCE_FIELDS))
     for table in tables:
         if not any(isinstance(table.column(name)[0], str) for name in TEXT_FIELDS):
             validate_not_nested(table)

@@ -8,6 +8,7 @@ Axes: R rows.
 import math
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import count
 from typing import Any
@@ -18,6 +19,7 @@ from numpy.typing import DTypeLike, NDArray
 from allocenv.utils.errors import InputError
 
 EMPTY_CELLS = ("", None)
+MAX_COMPARED_FRACTIONS = 10_000
 
 # Spreadsheets write these in the user's language.
 _TRUE_WORDS = ("true", "yes", "1", "1.0", "wahr", "ja", "vrai", "oui", "verdadero", "verdadeiro", "vero", "waar")
@@ -44,24 +46,31 @@ def distinct_rows(*keys: NDArray[Any]) -> tuple[NDArray[np.int64], NDArray[np.in
     Returns:
         The first row of each group, and the group of each row, [R].
     """
-    order = np.lexsort(keys)
-    is_first = np.arange(len(order)) == 0
-    for key in keys:
-        sorted_key = key[order]
-        is_first[1:] |= sorted_key[1:] != sorted_key[:-1]
+    # The rows of a group are often consecutive, so only the first row of each such run is sorted.
+    starts = np.flatnonzero(_differs_from_previous(keys))
+    order = np.lexsort([key[starts] for key in keys])
+    is_first = _differs_from_previous([key[starts[order]] for key in keys])
 
-    first_rows = order[is_first]  # the sort is stable
+    first_rows = starts[order[is_first]]  # the sort is stable
     by_first_row = np.argsort(first_rows)
-    group_of = np.empty_like(order)
-    group_of[order] = np.argsort(by_first_row)[np.cumsum(is_first) - 1]
-    return first_rows[by_first_row], group_of
+    group_of_run = np.empty_like(order)
+    group_of_run[order] = np.argsort(by_first_row)[np.cumsum(is_first) - 1]
+    return first_rows[by_first_row], np.repeat(group_of_run, np.diff(starts, append=len(keys[0])))
+
+
+def _differs_from_previous(keys: Sequence[NDArray[Any]]) -> NDArray[np.bool_]:
+    differs = np.zeros(len(keys[0]), np.bool_)
+    differs[:1] = True
+    for key in keys:
+        differs[1:] |= key[1:] != key[:-1]
+    return differs
 
 
 @dataclass(frozen=True)
 class Column:
     """The cells of a column: texts or, from JSON and Parquet, any values."""
 
-    values: list[Any]  # rarely, one occurs twice or in no row
+    values: list[Any]  # one may occur twice, or in no row
     codes: NDArray[np.int32]  # [R]  an index into `values`
 
     def __getitem__(self, row: int) -> Any:
@@ -76,9 +85,12 @@ class Column:
         results: NDArray[Any] = np.fromiter(map(function, self.values), dtype, len(self.values))[self.codes]
         return results
 
-    def numbers(self) -> NDArray[np.float64]:
-        """Return the cells as numbers, [R]; NaN for a cell that holds none."""
-        return self.convert(to_number, np.float64)
+    def numbers(self, parse: Callable[[Any], float] = to_number) -> NDArray[np.float64]:
+        """Return the cells as numbers, [R]. Unless they all are numbers, each goes through `parse`."""
+        with suppress(TypeError, ValueError, OverflowError):
+            if bool not in map(type, self.values):
+                return self.convert(float, np.float64)
+        return self.convert(parse, np.float64)
 
     def is_filled(self) -> NDArray[np.bool_]:
         """Return whether each cell has a value, [R]."""
@@ -90,26 +102,36 @@ class Column:
 
 
 class ColumnBuilder:
-    """Collects the cells of a column, a batch at a time."""
+    """Collects the cells of a column, a batch at a time, with one of the two methods."""
 
     def __init__(self) -> None:
         self._code_of: dict[Hashable, int] = defaultdict(count().__next__)
         self._value_of: dict[Hashable, object] = {}  # for the keys that are not their own value
         self._batches = [np.zeros(0, np.int32)]
+        self._measurements: list[object] = []  # the last cells, which are not compared with others
 
-    def add_texts(self, cells: Sequence[Hashable]) -> None:
-        """Add cells that are all texts."""
-        self._batches.append(np.fromiter(map(self._code_of.__getitem__, cells), np.int32, len(cells)))
+    def add_texts(self, cells: Sequence[str]) -> None:
+        """Add cells that are all texts. Comparing them ends once they prove to be ever new fractions."""
+        if self._measurements or (len(self._code_of) > MAX_COMPARED_FRACTIONS and to_number(cells[0]) % 1 > 0):
+            self._measurements += cells
+        else:
+            self._add_keys(cells)
 
     def add_values(self, cells: Sequence[object]) -> None:
         """Add cells of any type. Those that are no texts go by their `repr`, since Python equates 1, 1.0 and True."""
         keys = [cell if isinstance(cell, str) else (repr(cell),) for cell in cells]
         self._value_of.update((key, cell) for key, cell in zip(keys, cells, strict=True) if key is not cell)
-        self.add_texts(keys)
+        self._add_keys(keys)
 
     def build(self) -> Column:
         """Return the column."""
-        return Column(list(map(self._value_of.get, self._code_of, self._code_of)), np.concatenate(self._batches))
+        values = [*map(self._value_of.get, self._code_of, self._code_of), *self._measurements]
+        return Column(
+            values, np.concatenate([*self._batches, np.arange(len(self._code_of), len(values), dtype=np.int32)])
+        )
+
+    def _add_keys(self, keys: Sequence[Hashable]) -> None:
+        self._batches.append(np.fromiter(map(self._code_of.__getitem__, keys), np.int32, len(keys)))
 
 
 @dataclass(frozen=True)

@@ -58,7 +58,7 @@ def find_header(lines: Sequence[str], is_field: Callable[[str], bool]) -> Header
     """Return the header among the first lines of a table, whatever separates its cells.
 
     It is the first row that names two fields. Failing that, it is a row that has only narrower ones above it,
-    preferably with one field, and preferably with several cells.
+    preferably with one field, or else with several cells.
     """
     declared = _SEPARATOR_LINE.match(lines[0]) if lines else None
     separators = (declared[1],) if declared else SEPARATORS
@@ -78,7 +78,7 @@ def find_header(lines: Sequence[str], is_field: Callable[[str], bool]) -> Header
             n_fields = sum(map(is_field, set(filter(None, names))))
             n_names = n_filled(names)
 
-            rank = (n_fields, n_names > 1, -line, len(names))
+            rank = (n_fields, n_fields == 0 and n_names > 1, -line, len(names))
             is_below_title = all(n_filled(cells) < max(n_names, 1 + n_fields) for cells in title.values())
             if rank > best_rank and (n_fields > 1 or is_below_title):
                 best, best_rank = Header(line, separator, names, title), rank

@@ -6,7 +6,7 @@ import re
 import secrets
 import time
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE, BOM_UTF32_BE, BOM_UTF32_LE
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from io import BytesIO, TextIOWrapper
 from pathlib import Path
@@ -26,8 +26,8 @@ _ZIP_MAGIC = b"PK"
 _BLOCK_BYTES = 1 << 24
 
 
-def read_content(path: str | os.PathLike[str]) -> bytes:
-    """Return the content of a file, decompressed if need be.
+def read_content(path: str | os.PathLike[str], validate_block: Callable[[bytes], None] | None = None) -> bytes:
+    """Return the content of a file, decompressed if need be. `validate_block` may refuse it before all is read.
 
     Raises:
         InputError: the file is missing, unreadable, truncated, or larger than `FILE_BYTES`.
@@ -39,6 +39,8 @@ def read_content(path: str | os.PathLike[str]) -> bytes:
             validate_size(source, os.fstat(file.fileno()).st_size, FILE_BYTES)
             while block := stream.read(_BLOCK_BYTES):
                 validate_size(source, content.tell() + len(block), FILE_BYTES, is_partial=True)
+                if validate_block is not None:
+                    validate_block(block)
                 content.write(block)
     except InputError:
         raise

@@ -40,7 +40,8 @@ def with_plain_numbers(table: Table, names: Iterable[str], whole: Container[str]
 
     columns = dict(table.columns)
     for name in filter(columns.__contains__, names):
-        if table.separator != "," or _UNUSUAL_MARK.search(";".join(columns[name].values)):
+        text = "".join(columns[name].values)
+        if table.separator != "," or not text.isascii() or any(mark in text for mark in ", '"):
             columns[name] = _with_one_reading(table, name, name in whole).map(plain_number)
     return replace(table, columns=columns)
 

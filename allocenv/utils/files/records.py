@@ -14,7 +14,7 @@ from allocenv.utils.errors import InputError
 from allocenv.utils.files.columns import ColumnBuilder, Table
 from allocenv.utils.files.headers import match_names
 from allocenv.utils.files.io import decode_text, open_text
-from allocenv.utils.files.tables import BATCH_ROWS, HEAD_CHARACTERS, read_table, validate_row_count
+from allocenv.utils.files.tables import BATCH_ROWS, HEAD_CHARACTERS, read_table, read_table_content
 from allocenv.utils.limits import TABLE_ROWS, validate_size
 
 PARQUET_MAGIC = b"PAR1"
@@ -24,20 +24,20 @@ Records: TypeAlias = Iterable[tuple[int, Mapping[str, object]]]  # (line number,
 _JSON_LIST = re.compile(r"\[\s*[\[\]{\"\d]")  # unlike a title such as [Draft]
 
 
-def read_tables(source: str, content: bytes, fields: Collection[str], may_be_unfinished: bool = False) -> list[Table]:
+def read_tables(source: str, fields: Collection[str], may_be_unfinished: bool = False) -> list[Table]:
     """Return the records of a file. Its first bytes determine the format, not its name.
 
     JSON records may differ in their keys. There is a table for each set of keys, and none for a file without records.
 
     Args:
-        source: the file name, for error messages.
-        content: the file's content.
+        source: the file.
         fields: the names that the reader knows; their columns get this spelling.
         may_be_unfinished: see `read_json_lines`.
 
     Raises:
-        InputError: the file is malformed or has too many rows.
+        InputError: the file is unreadable or malformed, or has too many rows.
     """
+    content = read_table_content(source)
     if content.startswith(PARQUET_MAGIC):
         table = _read_parquet(source, content, fields)
     else:
@@ -59,7 +59,6 @@ def read_json_lines(
 
     With `may_be_unfinished`, an unfinished last line is skipped, such as a running or killed writer leaves.
     """
-    validate_row_count(source, content, has_quoted_breaks=False)
     with open_text(source, content) as text:
         for number, line in enumerate(text, start=1):
             if line.isspace():

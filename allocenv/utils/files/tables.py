@@ -2,11 +2,14 @@
 
 import csv
 import math
+import os
 import re
+from codecs import BOM_UTF8
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
-from functools import partial
-from itertools import islice
+from functools import partial, reduce
+from itertools import chain, islice, repeat
+from operator import iadd
 from typing import Literal, TypeAlias
 from unicodedata import normalize
 
@@ -17,18 +20,19 @@ from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import InputError, UserError, one_line
 from allocenv.utils.files.columns import Column, ColumnBuilder, Table, to_number
 from allocenv.utils.files.headers import Header, find_header, is_among, match_names, n_filled, plain_name
-from allocenv.utils.files.io import not_unicode, open_text
+from allocenv.utils.files.io import not_unicode, open_text, read_content
 from allocenv.utils.files.numbers import plain_number
 from allocenv.utils.limits import FILE_BYTES, TABLE_ROWS, validate_size
 
 HEAD_CHARACTERS = 1 << 16  # the header begins within these
-BATCH_ROWS = 512  # few enough to stay in the processor's cache
-BLOCK_BYTES = 1 << 24
+BATCH_ROWS = 256  # few enough to stay in the processor's cache
 
 #: How many cells a row may have, compared with the header. Surplus cells are always empty.
 #: With `same`, either all rows have them or none. Where the last columns are optional, such a cell is often the only
 #: sign that a stray comma has shifted a row.
 RowLength: TypeAlias = Literal["same", "at_least", "any"]
+
+_Batch: TypeAlias = tuple[NDArray[np.int64], list[list[str]]]  # the first line and the cells of each row
 
 _UNNAMED = re.compile(r"(Unnamed: \d+)?")  # pandas gives that name to a column without one
 _TOTAL = re.compile(
@@ -52,26 +56,25 @@ def read_table(
 
     Args:
         source: the file name, for error messages.
-        content: the file's content.
+        content: the file's content, from `read_table_content`.
         fields: the names that the reader knows. They mark the header, and their columns get this spelling.
         is_field: tells whether a name marks the header, for a reader that knows more names than it can list.
         row_length: see `RowLength`.
         ignores_others: whether to leave out all columns but the `fields`, and any repetition of one.
 
     Raises:
-        InputError: the content is no text or has too many rows; a quotation mark is misplaced; two columns have the
+        InputError: the content is no text; a quotation mark is misplaced; two columns have the
             same name, or one has cells but no name; a row has too many or too few cells, or holds totals.
     """
-    validate_row_count(source, content, has_quoted_breaks=True)
     header = read_header(source, content, is_field or is_among(fields))
     if not header.names:
         return Table(source, {}, np.zeros(0, np.int64), header.line, header.separator)
 
     with open_text(source, content, newline="") as text:
-        rows = _split_rows(source, islice(text, header.line - 1, None), header)
-        _, names = next(rows)
-        header = header._replace(names=list(map(_clean, names)))
-        table = _collect(source, header, rows, row_length)
+        batches = _split_rows(source, islice(text, header.line - 1, None), header)
+        _, (names,) = next(batches)
+        header = header._replace(names=_cleaned(names))
+        table = _collect(source, header, batches, row_length)
 
     _validate_title(table, header)
     _validate_no_totals(table)
@@ -89,65 +92,98 @@ def read_header(source: str, content: bytes, is_field: Callable[[str], bool]) ->
     return find_header([line[:HEAD_CHARACTERS] for line in lines], is_field)
 
 
-def validate_row_count(source: str, content: bytes, has_quoted_breaks: bool) -> None:
-    """Raise InputError if a text has too many rows. In CSV, a line break within quotes does not end one."""
-    n_breaks = 0
-    is_open = False
-    for start in range(0, len(content) if len(content) > TABLE_ROWS.maximum else 0, BLOCK_BYTES):
-        block = np.frombuffer(memoryview(content)[start : start + BLOCK_BYTES], np.uint8)
-        is_break = block == ord("\n")
-        if has_quoted_breaks and (is_open or (block == ord('"')).any()):
-            is_quoted = np.logical_xor.accumulate(block == ord('"')) ^ is_open
+def read_table_content(path: str | os.PathLike[str]) -> bytes:
+    """Return the content of a file of records, as `read_content` does. Raises InputError once it has too many rows."""
+    return read_content(path, _RowCounter(os.fspath(path)).add)
+
+
+class _RowCounter:
+    """Counts the rows of CSV or JSON Lines, a block at a time. In CSV, a line break within quotes does not end one."""
+
+    def __init__(self, source: str) -> None:
+        self.source = source
+        self.start = b""
+        self.n_breaks = 0
+        self.is_in_quotes = False
+
+    def add(self, block: bytes) -> None:
+        self.start = self.start or block[:HEAD_CHARACTERS].removeprefix(BOM_UTF8).lstrip()
+        if self.start.startswith(b"["):  # a JSON list, whose lines are no rows
+            return
+
+        characters = np.frombuffer(block, np.uint8)
+        is_break = characters == ord("\n")
+        if not self.start.startswith(b"{") and (self.is_in_quotes or b'"' in block):
+            is_quoted = np.logical_xor.accumulate(characters == ord('"')) ^ self.is_in_quotes
             is_break &= ~is_quoted
-            is_open = bool(is_quoted[-1])
+            self.is_in_quotes = bool(is_quoted[-1])
 
-        n_breaks += int(np.count_nonzero(is_break))
-        validate_size(source, n_breaks - 1, TABLE_ROWS, is_partial=True)
-
-
-def _clean(cell: str) -> str:
-    return normalize("NFC", cell.strip().removeprefix("\ufeff"))  # joined files keep their byte order marks
+        self.n_breaks += int(np.count_nonzero(is_break))
+        validate_size(self.source, self.n_breaks - 1, TABLE_ROWS, is_partial=True)
 
 
-def _split_rows(source: str, lines: Iterable[str], header: Header) -> Iterator[tuple[int, list[str]]]:
-    """Yield the first line and the cells of each row, given the lines from the header on."""
+def _cleaned(cells: Iterable[str]) -> list[str]:
+    cells = list(map(str.strip, cells))
+    if all(map(str.isascii, cells)):
+        return cells
+    return [normalize("NFC", cell.removeprefix("\ufeff")) for cell in cells]  # joined files keep their byte order marks
+
+
+def _split_rows(source: str, lines: Iterable[str], header: Header) -> Iterator[_Batch]:
+    """Yield the header as a batch of its own, and then the other rows, given the lines from the header on."""
     csv.field_size_limit(max(csv.field_size_limit(), FILE_BYTES.maximum))  # the module has one limit for all readers
     reader = csv.reader(lines, delimiter=header.separator, skipinitialspace=True, strict=True)
 
-    line = first_line = header.line
-    try:
-        for cells in reader:
-            yield line, cells
-            line = first_line + reader.line_num
-    except csv.Error as error:
-        raise InputError(source, f"line {line}", str(error), "a line of CSV; check its quotation marks") from None
+    for n_rows in chain([1], repeat(BATCH_ROWS)):
+        first_line = header.line + reader.line_num
+        rows: list[list[str]] = []
+        try:
+            rows.extend(islice(reader, n_rows))
+        except csv.Error as error:
+            line = _first_lines(rows, first_line)[-1]
+            raise InputError(source, f"line {line}", str(error), "a line of CSV; check its quotation marks") from None
+
+        if not rows:
+            return
+        has_line_breaks = header.line + reader.line_num > first_line + len(rows)
+        yield _first_lines(rows, first_line)[:-1] if has_line_breaks else first_line + np.arange(len(rows)), rows
 
 
-def _collect(source: str, header: Header, rows: Iterator[tuple[int, list[str]]], row_length: RowLength) -> Table:
+def _first_lines(rows: Sequence[list[str]], first_line: int) -> NDArray[np.int64]:
+    """Return the line on which each row begins, followed by the line after the last row."""
+    n_lines = [1 + text.count("\n") + text.count("\r") - text.count("\r\n") for text in map(",".join, rows)]
+    return np.cumsum([first_line, *n_lines])
+
+
+def _collect(source: str, header: Header, batches: Iterable[_Batch], row_length: RowLength) -> Table:
     """Return the rows that hold data, in columns that are named by their position, from 1."""
     width = len(header.names)
     builders = [ColumnBuilder() for _ in range(width)]
     lines = [np.zeros(0, np.int64)]
     first_lines: dict[int, int] = {}  # by the number of cells
 
-    while batch := list(islice(rows, BATCH_ROWS)):
-        batch_lines, batch_rows = zip(*batch, strict=True)
-        if set(map(len, batch_rows)) == {width}:
+    for batch_lines, rows in batches:
+        if set(map(len, rows)) == {width}:
             first_lines.setdefault(width, batch_lines[0])
         else:
-            for line, cells in batch:
-                _fit_row(source, line, cells, header, row_length, first_lines)
+            for line, row in zip(batch_lines.tolist(), rows, strict=True):
+                _fit_row(source, line, row, header, row_length, first_lines)
 
-        lines.append(np.array(batch_lines, np.int64))
-        for builder, cells in zip(builders, zip(*batch_rows, strict=True), strict=True):
-            builder.add_texts(cells)
+        lines.append(batch_lines)
+        cells: list[str] = reduce(iadd, rows, [])
+        for index, builder in enumerate(builders):
+            builder.add_texts(cells[index::width])
 
     if row_length == "same" and len(first_lines) > 1 and max(first_lines) > width:
         raise _length_error(source, first_lines[max(first_lines)], max(first_lines), width)
 
-    columns = {str(index): builder.build().map(_clean) for index, builder in enumerate(builders, 1)}
+    raw_columns = enumerate(map(ColumnBuilder.build, builders), 1)
+    columns = {str(position): Column(_cleaned(raw.values), raw.codes) for position, raw in raw_columns}
     table = Table(source, columns, np.concatenate(lines), header.line, header.separator)
     is_data = ~_rows_equal_to(table, [""] * width) & ~_rows_equal_to(table, header.names)
+    if is_data.all():
+        return table
+
     _validate_no_footer(table, np.flatnonzero(is_data))
     return table.select(is_data)
 
@@ -237,7 +273,8 @@ def _validate_no_totals(table: Table) -> None:
     """
     columns = list(table.columns.values())
     for index, column in enumerate(columns):
-        labels = set(filter(_TOTAL.fullmatch, column.values))
+        has_words = max(column.values, default="") >= "A"  # digits and signs come before letters
+        labels = set(filter(_TOTAL.fullmatch, column.values if has_words else ()))
         rows = np.flatnonzero(column.convert(labels.__contains__, np.bool_)).tolist() if labels else []
         cells = [column[row] for row in rows]
 
@@ -258,7 +295,7 @@ def _holds_sum(row: int, column: Column) -> bool:
     """Return whether a cell is the sum of at least two other numbers, which are all that its column has."""
     numbers = np.nan_to_num(column.convert(_number_in, np.float64))
     others = np.delete(numbers, row)
-    return np.count_nonzero(others) > 1 and math.isclose(numbers[row], others.sum(), rel_tol=1e-3)
+    return bool(np.count_nonzero(others) > 1) and math.isclose(numbers[row], others.sum(), rel_tol=1e-3)
 
 
 def parse_columns(text: str | None, fields: Sequence[str], example: str) -> dict[str, str]:

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.columns import MAX_COMPARED_FRACTIONS
 from allocenv.utils.files.numbers import with_plain_numbers
 from allocenv.utils.files.records import read_tables
 from allocenv.utils.files.tables import BATCH_ROWS, read_table
@@ -48,11 +49,17 @@ def test_a_table_within_a_cell_is_not_the_header():
 
 
 def test_a_single_column_may_hold_semicolons():
-    assert read("Our places\nplace\na;b\n") == [(3, {"place": "a;b"})]
+    assert read("Our places\nplace\na;km\n") == [(3, {"place": "a;km"})]
 
 
 def test_an_exact_name_outranks_another_spelling():
     assert read("KM,km\n1,2\n") == [(2, {"KM": "1", "km": "2"})]
+
+
+def test_a_column_of_ever_new_fractions_keeps_its_order():
+    cells = [f"{row}.5" for row in range(2 * MAX_COMPARED_FRACTIONS)] + ["0.5", "7"]
+
+    assert read_table("a.csv", "\n".join(["km", *cells]).encode(), FIELDS).column("km").tolist() == cells
 
 
 def test_a_cell_may_have_any_length():
@@ -107,10 +114,11 @@ def test_a_surplus_cell_in_some_rows_may_be_a_shift():
         read("id,km\na,1\nb,2,\n", row_length="same")
 
 
-def test_json_values_keep_their_types_and_records_their_lines():
+def test_json_values_keep_their_types_and_records_their_lines(tmp_path):
     records = [{"ID": 1}, {"km": 2}, {"ID": True}, {"ID": 1.0}, {"ID": [1]}, {"ID": "1"}]
+    (tmp_path / "a").write_text("\n".join(map(json.dumps, records)))
 
-    ids, lengths = read_tables("a.jsonl", "\n".join(map(json.dumps, records)).encode(), FIELDS)
+    ids, lengths = read_tables(str(tmp_path / "a"), FIELDS)
 
     assert repr(ids.column("id").tolist()) == "[1, True, 1.0, [1], '1']"
     assert (ids.lines.tolist(), lengths.lines.tolist()) == ([1, 3, 4, 5, 6], [2])

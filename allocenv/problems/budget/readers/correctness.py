@@ -73,22 +73,29 @@ class Groups(NamedTuple):
 
 def summarise_groups(rewards: Array, group_of: LongArray, n_groups: int) -> Groups:
     """Summarise T rewards, given the group of each, [T]. NaN rewards are ignored."""
-    order = np.lexsort((rewards, group_of))
-    order = order[~np.isnan(rewards[order])]
-    rewards = rewards[order]
-    group_of = group_of[order]
+    # Complex numbers are sorted by their real parts first. That is several times faster than `lexsort`.
+    pairs = np.sort(_as_complex(group_of, rewards)[~np.isnan(rewards)], kind="stable")
+    rewards = pairs.imag.astype(rewards.dtype)
+    group_of = pairs.real.astype(np.int64)
 
-    present, first, sizes = np.unique(group_of, return_index=True, return_counts=True)
+    first = np.flatnonzero(np.diff(group_of, prepend=-1))
+    present = group_of[first]
+    sizes = np.diff(first, append=len(group_of))
     last = first + sizes - 1
 
     gap_below = np.diff(rewards, prepend=0.0)
     gap_below[first] = 0.0
     gap_below[gap_below <= ROUNDING_TOLERANCE * np.abs(rewards)] = 0.0
-    above_widest = np.lexsort((gap_below, group_of))[last]
+    is_widest = gap_below == np.repeat(np.maximum.reduceat(gap_below, first), sizes)
+    above_widest = np.maximum.reduceat(np.where(is_widest, np.arange(len(rewards)), 0), first)
 
     columns = np.zeros((len(Groups._fields), n_groups))
     columns[:, present] = sizes, rewards[first], rewards[last], gap_below[above_widest], last + 1 - above_widest
     return Groups(*columns)
+
+
+def _as_complex(real: LongArray, imaginary: Array) -> Array:
+    return np.column_stack([real, imaginary]).astype(np.float64, copy=False).view(np.complex128)[:, 0]
 
 
 @dataclass

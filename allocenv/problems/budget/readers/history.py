@@ -28,7 +28,7 @@ If a log has `acc` as well as a reward, `acc` is used, because the reward may in
 
 import os
 import re
-from collections.abc import Hashable, Mapping
+from collections.abc import Mapping
 from typing import NamedTuple
 
 import numpy as np
@@ -43,10 +43,10 @@ from allocenv.problems.budget.readers.columns import (
     match_columns,
     reward_column_notes,
 )
-from allocenv.problems.budget.readers.correctness import RewardScale, summarise_groups
+from allocenv.problems.budget.readers.correctness import Groups, RewardScale, summarise_groups
 from allocenv.problems.budget.readers.filters import FILTERED_LOG, seems_filtered
 from allocenv.problems.budget.readers.questions import QuestionFields, identity_of, merged_group_notes, name_questions
-from allocenv.problems.budget.readers.repeats import repeated_steps
+from allocenv.problems.budget.readers.repeats import content_key, repeated_steps, repeats_every_response
 from allocenv.problems.budget.readers.rows import (
     MAX_MAGNITUDE,
     LogRows,
@@ -57,22 +57,21 @@ from allocenv.problems.budget.readers.rows import (
     read_rewards,
 )
 from allocenv.problems.budget.readers.turns import with_turns_joined
-from allocenv.problems.budget.readers.visits import Visits, add_up, content_hashes, hash_rows
+from allocenv.problems.budget.readers.visits import Visits, add_up
 from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import InputError, one_line
 from allocenv.utils.files.columns import EMPTY_CELLS, Table, distinct_rows
 from allocenv.utils.files.folders import list_data, validate_distinct
-from allocenv.utils.files.graders import NO_RESPONSE, GraderCheck, response_keys
-from allocenv.utils.files.io import read_content
+from allocenv.utils.files.graders import GraderCheck, response_keys
 from allocenv.utils.files.numbers import with_plain_numbers
 from allocenv.utils.files.records import read_tables
 from allocenv.utils.files.tables import parse_columns
+from allocenv.utils.garbage import garbage_collection_paused
 from allocenv.utils.notes import Note, Weight
 
 NO_SOURCE = ""
 MODEL_COLUMN = re.compile(r"(model|policy|checkpoint)(_(name|id|path|name_or_path))?", re.IGNORECASE)
 LENGTH_COLUMN = re.compile(r"(?<![a-z])(tok|toks|tokens|len|length)(?![a-z])", re.IGNORECASE)
-MIN_DISTINCT_RESPONSES = 5  # fewer, such as the letters of a multiple choice, repeat by chance
 NOISY_REWARDS = Note(
     "the rewards vary within nearly every group, with no clear step between wrong and right. Success rates read from "
     "them mean little, and prompts chosen by them may be worse than random ones. Log correctness alone, and pass "
@@ -123,6 +122,7 @@ def read_log(path: str | os.PathLike[str], columns: str | None = None) -> Rollou
     return history
 
 
+@garbage_collection_paused()
 def read_history(path: str | os.PathLike[str], columns: str | None = None) -> RolloutHistory:
     """Read a history from a file, or from all files in a folder.
 
@@ -137,8 +137,10 @@ def read_history(path: str | os.PathLike[str], columns: str | None = None) -> Ro
     """
     reader = _HistoryReader(os.fspath(path), parse_columns(columns, FIELDS, COLUMNS_EXAMPLE))
     files = list_data([reader.source])
-    contents = [reader.read_file(file) for file in files]
-    validate_distinct(files, contents)
+    for file in files:
+        reader.read_file(file)
+    if len(reader.files) > 1:
+        validate_distinct(reader.files, map(content_key, reader.files.values()))
     return reader.finish()
 
 
@@ -154,7 +156,7 @@ class _HistoryReader:
         self.source = source
         self.overrides = overrides
 
-        self.files: list[LogRows] = []
+        self.files: dict[str, LogRows] = {}  # those that have any rows
         self.headers: list[LogHeader] = []
         self.question_index: dict[QuestionFields, int] = {}
         self.source_of: dict[int, str] = {}  # by question; its first line decides
@@ -167,32 +169,31 @@ class _HistoryReader:
         self.max_correct: float | None = None
         self.fractional_count_error: InputError | None = None
 
-    def read_file(self, file: str) -> Hashable:
-        """Add the rows of a file. Return a value that is equal for any file with the same rows, in any format."""
-        tables = read_tables(file, read_content(file), known_columns(self.overrides))
+    def read_file(self, file: str) -> None:
+        tables = read_tables(file, known_columns(self.overrides))
         tables = with_turns_joined(tables, self.overrides.get("tokens", "tokens"))
-        if not tables:
-            return file
-
-        by_line = np.argsort(np.concatenate([table.lines for table in tables]), kind="stable")
-        rows = LogRows.concatenate([self._read_table(table) for table in tables]).select(by_line)
-        self.files.append(rows)
-        return int(hash_rows(rows.question, rows.step, content_hashes(rows)).sum())
+        parts = [self._read_table(table) for table in tables]
+        if len(parts) > 1:
+            by_line = np.argsort(np.concatenate([table.lines for table in tables]), kind="stable")
+            self.files[file] = LogRows.concatenate(parts).select(by_line)
+        elif parts:
+            self.files[file] = parts[0]
 
     def finish(self) -> RolloutHistory:
-        if all(np.isnan(rows.outcome).all() for rows in self.files):
+        if all(np.isnan(rows.outcome).all() for rows in self.files.values()):
             raise InputError(self.source, "file", "no visits", "at least one line with a prompt")
 
         questions = list(self.question_index)
         question_names, notes = name_questions(questions)
 
-        rows = LogRows.concatenate(self.files)
+        rows = LogRows.concatenate(list(self.files.values()))
         unscored_steps = rows.step[np.isnan(rows.outcome)]
-        rows = rows.select(~np.isnan(rows.outcome))
+        if len(unscored_steps):
+            rows = rows.select(~np.isnan(rows.outcome))
         distinct_rewards = tuple(np.unique(rows.outcome[~rows.is_group]).tolist())
         visits, visit_of = add_up(rows, bool(self.has_steps))
 
-        repeats = repeated_steps(visits)
+        repeats = repeated_steps(rows, visits, visit_of)
         if len(repeats):
             found = f"{len(repeats):,} of the log's {len(np.unique(visits.step)):,} steps repeat the rollouts"
             notes.append(Note(f"{found} of the step before, and are left out.", Weight.DETAIL))
@@ -202,7 +203,9 @@ class _HistoryReader:
             order = order[np.lexsort((_ranks(question_names)[visits.question[order]], visits.step[order]))]
         visits = visits.select(order)
 
-        notes += self._column_notes(visits, bool(distinct_rewards)) + _repetition_notes(rows)
+        notes += self._column_notes(visits, bool(distinct_rewards))
+        if repeats_every_response(rows):
+            notes.append(REPEATED_RESPONSES)
         self._reject_group_means(visits, distinct_rewards)
         n_correct, reward_notes = _count_correct(rows, visit_of, order)
         n_correct += visits.n_correct
@@ -337,15 +340,9 @@ class _HistoryReader:
 
 def _ranks(names: list[str]) -> LongArray:
     """Return the place of each name in their order, in which q2 comes before q10."""
-    return np.argsort(sorted(range(len(names)), key=lambda index: (len(names[index]), names[index])))
-
-
-def _repetition_notes(rows: LogRows) -> list[Note]:
-    rows = rows.select(rows.response != NO_RESPONSE)
-    _, counts = np.unique(hash_rows(rows.question, rows.step, rows.response), return_counts=True)
-    if len(counts) == 0 or counts.min() == 1 or len(np.unique(rows.response)) < MIN_DISTINCT_RESPONSES:
-        return []
-    return [REPEATED_RESPONSES]
+    by_name = np.array(sorted(range(len(names)), key=names.__getitem__))
+    lengths = np.array(list(map(len, names)))
+    return np.argsort(by_name[np.argsort(lengths[by_name], kind="stable")])
 
 
 def _count_correct(rows: LogRows, visit_of: LongArray, order: LongArray) -> tuple[Array, list[Note]]:
@@ -358,7 +355,7 @@ def _count_correct(rows: LogRows, visit_of: LongArray, order: LongArray) -> tupl
     """
     is_rollout = ~rows.is_group
     all_groups = summarise_groups(rows.outcome[is_rollout], visit_of[is_rollout], int(visit_of.max()) + 1)
-    groups = all_groups._make(array[order] for array in all_groups)
+    groups = Groups._make(array[order] for array in all_groups)
 
     scale = RewardScale()
     scale.add(groups, is_new=np.ones(len(order), bool))

@@ -24,6 +24,9 @@ class QuestionFields(NamedTuple):
 
 def identity_of(question: QuestionFields, source_columns: Container[str]) -> str:
     """Return what identifies a question within its data set. A log may name the data sets only once it has several."""
+    if not question.details:
+        return question.name
+
     values = [
         value.strip("'") for column, value in question.details if column not in source_columns
     ]  # CSV has no types
@@ -32,6 +35,9 @@ def identity_of(question: QuestionFields, source_columns: Container[str]) -> str
 
 def name_questions(questions: Sequence[QuestionFields]) -> tuple[list[str], list[Note]]:
     """Return a distinct id for each question, and a note for the user if some ids had to include details."""
+    if not any(question.details for question in questions):
+        return [question.name for question in questions], []
+
     name_counts = Counter(question.name for question in questions)
     ids = []
     used_columns: set[str] = set()

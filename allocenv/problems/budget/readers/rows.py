@@ -38,7 +38,7 @@ class LogRows(NamedTuple):
 
     def select(self, index: BoolArray | LongArray) -> "LogRows":
         """Return the rows that a mask or an array of indices selects."""
-        return self._make(array[index] for array in self)
+        return LogRows._make(array[index] for array in self)
 
 
 def read_questions(table: Table, header: LogHeader) -> tuple[list[QuestionFields], LongArray, LongArray]:
@@ -65,6 +65,9 @@ def read_questions(table: Table, header: LogHeader) -> tuple[list[QuestionFields
 
 def read_numbers(table: Table, column: str | None, minimum: int, maximum: int, is_read: BoolArray) -> Array:
     """Return the numbers of a column, [R], or NaN where they are not to be read. Raises InputError."""
+    if not is_read.any():
+        return np.full(len(table), np.nan)
+
     numbers = table.column(column).numbers()
     is_valid = (minimum <= numbers) & (numbers <= maximum)
     table.validate(column or "", is_valid | ~is_read, f"a number from {minimum} to {maximum}")
@@ -74,7 +77,7 @@ def read_numbers(table: Table, column: str | None, minimum: int, maximum: int, i
 def read_counts(table: Table, column: str | None, is_read: BoolArray) -> Array:
     """Like `read_numbers`, for non-negative integers."""
     counts = read_numbers(table, column, 0, MAX_MAGNITUDE, is_read)
-    table.validate(column or "", (counts % 1 == 0) | ~is_read, f"a whole number from 0 to {MAX_MAGNITUDE}")
+    table.validate(column or "", (counts == np.rint(counts)) | ~is_read, f"a whole number from 0 to {MAX_MAGNITUDE}")
     return counts
 
 
@@ -90,7 +93,7 @@ def read_groups(table: Table, header: LogHeader) -> tuple[Array, Array]:
         nearest = np.rint(n_correct)
         n_correct = np.where(np.abs(n_correct - nearest) <= PASS_RATE_TOLERANCE * n_rollouts, nearest, n_correct)
     else:
-        n_correct = np.where(n_rollouts == 1, column.convert(_reward, np.float64), column.numbers())
+        n_correct = np.where(n_rollouts == 1, column.numbers(_reward), column.numbers())
         is_invalid = is_read & ~((n_correct >= 0) & (n_correct <= n_rollouts))
         if is_invalid.any():
             row = int(is_invalid.argmax())
@@ -127,7 +130,7 @@ def _sum_of_terms(table: Table, header: LogHeader) -> Array:
 
 
 def _rewards_in(table: Table, column: str) -> Array:
-    rewards = table.column(column).convert(_reward, np.float64)
+    rewards = table.column(column).numbers(_reward)
     table.validate(column, ~(np.abs(rewards) > MAX_MAGNITUDE), f"a number from {-MAX_MAGNITUDE} to {MAX_MAGNITUDE}")
     return rewards
 

@@ -15,9 +15,9 @@ from allocenv.utils.errors import InputError
 from allocenv.utils.files.columns import Table
 from allocenv.utils.files.compressed import COMPRESSION_SUFFIXES
 from allocenv.utils.files.headers import is_among
-from allocenv.utils.files.io import open_text, read_content, read_text
+from allocenv.utils.files.io import open_text, read_text
 from allocenv.utils.files.numbers import plain_number, with_plain_numbers
-from allocenv.utils.files.tables import HEAD_CHARACTERS, read_table
+from allocenv.utils.files.tables import HEAD_CHARACTERS, read_table, read_table_content
 
 TABLE_SUFFIXES = (".csv", ".tsv", ".txt")
 
@@ -46,7 +46,7 @@ def is_table(path: Path) -> bool:
         return False
     if not path.is_file():
         return True
-    with open_text(str(path), read_content(path)) as text:
+    with open_text(str(path), read_table_content(path)) as text:
         return not text.read(HEAD_CHARACTERS).lstrip().startswith("{")
 
 
@@ -58,7 +58,7 @@ def read_mission_table(source: str, kind: TableKind, carry: Sequence[str]) -> Ta
     def is_field(name: str) -> bool:
         return is_listed(name) or _AMOUNT_COLUMN.fullmatch(name) is not None
 
-    table = read_table(source, read_content(source), fields, is_field)
+    table = read_table(source, read_table_content(source), fields, is_field)
     if len(table) == 0:
         raise InputError(source, "rows", 0, "at least one")
 

@@ -24,7 +24,7 @@ from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.files.columns import Table
 from allocenv.utils.files.io import decode_text, read_content
 from allocenv.utils.files.numbers import with_plain_numbers
-from allocenv.utils.files.tables import read_table
+from allocenv.utils.files.tables import read_table, read_table_content
 
 T = TypeVar("T")
 Schema: TypeAlias = "Mapping[str, Schema] | Sequence[Schema] | type[Raw] | None"
@@ -118,7 +118,7 @@ def read_rows(
         InputError: a `required` column is missing, a cell is not printable, or `read_table` rejects the file.
     """
     source = str(path)
-    table = read_table(source, read_content(path), (*required, *optional), row_length="same")
+    table = read_table(source, read_table_content(path), (*required, *optional), row_length="same")
     validate_columns(table, required)
     numbers = list(filter(is_number, table.columns))
     table = with_plain_numbers(table, numbers, whole=numbers if are_whole else ())

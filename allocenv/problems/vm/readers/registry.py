@@ -4,9 +4,7 @@ To add a format, write a function `read_NAME(path, ...) -> Cluster` that raises 
 teach `detection.py` to recognise its files.
 """
 
-import gc
-from collections.abc import Callable, Collection, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Collection
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
@@ -22,6 +20,7 @@ from allocenv.problems.vm.readers.proxmox import read_proxmox
 from allocenv.problems.vm.readers.rvtools import read_rvtools
 from allocenv.problems.vm.readers.table import read_table
 from allocenv.utils.errors import InputError, UserError
+from allocenv.utils.garbage import garbage_collection_paused
 
 
 class Reader(NamedTuple):
@@ -79,7 +78,7 @@ def read_cluster(
         "overcommit": overcommit,
         "drain": drain,
     }
-    with _garbage_collection_paused():
+    with garbage_collection_paused():
         cluster = reader.read(path, **{name: options[name] for name in reader.options})
 
     # The groups of a Kubernetes snapshot may be stricter than its rules, so its reader checks the rules themselves.
@@ -111,15 +110,3 @@ def _validate_options(
     if overcommit is not None and "overcommit" not in accepted_options:
         formats = [name for name, reader in READERS.items() if "overcommit" in reader.options]
         raise UserError(f"--overcommit: expected it for {', '.join(formats)} only, got it for {format}.")
-
-
-@contextmanager
-def _garbage_collection_paused() -> Iterator[None]:
-    """Pause garbage collection, which would spend a third of the reading time scanning long-lived objects."""
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if was_enabled:
-            gc.enable()

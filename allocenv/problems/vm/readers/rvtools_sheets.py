@@ -17,7 +17,7 @@ from allocenv.utils.code.imports import require
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.columns import truth_value
 from allocenv.utils.files.io import read_content
-from allocenv.utils.files.tables import read_table
+from allocenv.utils.files.tables import read_table, read_table_content
 
 MAX_PERCENTAGE = 200  # with turbo, CPU usage exceeds 100
 
@@ -92,7 +92,7 @@ def parse_integer(row: CsvRow, column: str, limit: int = INT_MAX // 1000) -> int
 def _read_csv_files(folder: Path, suffixes: tuple[str, ...]) -> dict[str, bytes]:
     """Return the content of the files whose names have these suffixes, keyed by path."""
     files = [file for file in sorted(folder.glob("*.[cC][sS][vV]")) if file.stem.lower().endswith(suffixes)]
-    return {str(file): read_content(file) for file in files}
+    return {str(file): read_table_content(file) for file in files}
 
 
 def _read_workbook(path: Path, suffixes: tuple[str, ...]) -> dict[str, bytes]:

@@ -24,11 +24,12 @@ from allocenv.utils.errors import InputError
 from allocenv.utils.files.columns import Table
 from allocenv.utils.files.folders import list_data, validate_distinct
 from allocenv.utils.files.graders import RESPONSE_COLUMNS, GraderCheck
-from allocenv.utils.files.io import FileVersion, missing_file, read_content
+from allocenv.utils.files.io import FileVersion, missing_file
 from allocenv.utils.files.names import data_name
 from allocenv.utils.files.paths import data_file, has_data
 from allocenv.utils.files.records import read_tables
 from allocenv.utils.files.tables import parse_columns
+from allocenv.utils.garbage import garbage_collection_paused
 from allocenv.utils.hashing import checksum, fingerprint
 
 #: The columns of `boinf`. It numbers the answers, and -1 means that a sample has none.
@@ -72,6 +73,7 @@ def default_source() -> str:
 
 
 @lru_cache(maxsize=4)
+@garbage_collection_paused()
 def _read_recordings(version: FileVersion, columns: str | None, is_published: bool) -> tuple[Recording, ...]:
     source = str(version.path)
     default_dataset = data_name(version.path)
@@ -80,7 +82,7 @@ def _read_recordings(version: FileVersion, columns: str | None, is_published: bo
     known_columns = [*FIELDS, *MATH_COLUMNS.values(), *RESPONSE_COLUMNS, *column_of.values()]
     grader_check = GraderCheck()
     records = []
-    for table in read_tables(source, read_content(source), known_columns, may_be_unfinished=True):
+    for table in read_tables(source, known_columns, may_be_unfinished=True):
         samples = parse_samples(_from_published_format(renamed(table, column_of)))
         grader_check.validate(table, [(sample.dataset, sample.model, sample.question) for sample in samples])
         records += samples
