@@ -23,7 +23,7 @@ RETRY_SECONDS = (0.01, 0.05, 0.2, 0.5, 1.0)  # the pauses between attempts to re
 PARTIAL_NAME = re.compile(r"\.[0-9]+\.[0-9a-f]{8}\.partial")
 
 _ZIP_MAGIC = b"PK"
-_BLOCK_BYTES = 1 << 24
+_BLOCK_BYTES = 1 << 20
 
 
 def read_content(path: str | os.PathLike[str], validate_block: Callable[[bytes], None] | None = None) -> bytes:

@@ -426,7 +426,7 @@ EXCEL = (
 
 
 def test_the_csv_keeps_the_conventions_of_a_german_excel_export(tmp_path):
-    (tmp_path / "e.csv").write_bytes(EXCEL[0].encode("cp1252"))
+    (tmp_path / "e.csv").write_bytes(EXCEL[0].encode("utf-8-sig"))
     (tmp_path / "t.csv").write_bytes(EXCEL[1].encode("utf-16"))
     options = {"seconds": 0.1, "return_home": True, "carry": ["Kunde", "Preis"]}
     plan_missions(tmp_path / "e.csv", tasks=tmp_path / "t.csv", out=tmp_path, **options)
@@ -463,7 +463,7 @@ def test_a_task_without_needs_takes_anyone(tmp_path):
         (town(task={"panel": {"time_window": "08:00-10:77"}}), "found '10:77', expected a time such as 08:30"),
         (town(task={"panel": {"needs": {"1": 1}, "time_windw": [0, 5]}}), "did you mean 'time_window'"),
         (town(task={"panel": {"id": None}}), r"tasks\[1\], id: found None, expected a name, like the other records"),
-        ({"entities": [{"abilities": {"WP": 1}}], "tasks": [{"needs": {"wp": 1}}]}, "did you mean 'WP'"),
+        ({"entities": [{"abilities": {"WP": 1}}], "tasks": [{"needs": {"wps": 1}}]}, "did you mean 'WP'"),
         ({"entities": [{"abilities": {"WP": 1}}], "tasks": [{"WP": 1}]}, "expected the name need_WP"),
         (town(task={"panel": {"needs": {"1": 1, "3": 1}}}), "an ability that an entity has: 1, 2"),
         (one_person([{"id": "a", "x": 5}, {"id": "b", "x": 5, "y": 1}]), "found {'x': 5.0}, expected both"),

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import BoolArray
+from allocenv.core import Array, LongArray
 from allocenv.problems.vm.cluster.builder import build_cluster
 from allocenv.problems.vm.cluster.cluster import INT_MAX, PM, VM, Cluster
 from allocenv.problems.vm.readers.fields import CsvRow
@@ -33,6 +33,7 @@ NUMBER_COLUMNS = frozenset((*NODE_COLUMNS, *POD_COLUMNS)).difference(TEXT_COLUMN
 MAX_GPUS = 16
 MAX_CREATION_TIME = 10**12
 WHOLE_GPU = 1000  # milli-GPUs
+MAX_KEPT_SCORES = 256  # for so many kinds of pod, the scores of the nodes are kept and updated
 
 
 class _Node(NamedTuple):
@@ -203,7 +204,8 @@ class _BestFitScheduler:
         self.has_gpu = self.free_gpu.sum(axis=1) > 0
 
         self.gpu_models = np.array([node.gpu_model for node in nodes])
-        self.mask_by_models: dict[frozenset[str], BoolArray] = {frozenset(): np.ones(len(nodes), np.bool_)}
+        self.used_nodes: list[int] = []  # of each pod so far
+        self.kept_scores: dict[_Pod, tuple[Array, int]] = {}  # with the number of pods that they account for
 
     def choose_node(self, pod: _Pod) -> int | None:
         """Return the node with room that has the least free resources, or None if none has room.
@@ -211,22 +213,33 @@ class _BestFitScheduler:
         Free resources are the sum of the free CPU, memory and GPUs, each relative to the largest node. A pod without
         GPUs takes a node with GPUs only if no other has room.
         """
-        if pod.gpu_models not in self.mask_by_models:
-            self.mask_by_models[pod.gpu_models] = np.isin(self.gpu_models, list(pod.gpu_models))
+        kind = pod._replace(name="")
+        if kind in self.kept_scores:
+            scores, n_counted = self.kept_scores.pop(kind)
+            changed = np.array(self.used_nodes[n_counted:], np.int64)
+            scores[:, changed] = self._scores(pod, changed)
+        else:
+            scores = self._scores(pod, np.arange(len(self.free)))
 
-        fits = self.mask_by_models[pod.gpu_models] & (self.free[:, 0] >= pod.cpu) & (self.free[:, 1] >= pod.memory)
-        if pod.n_gpus:
-            fits &= (self.free_gpu >= pod.gpu_milli).sum(axis=1) >= pod.n_gpus
-        elif (fits & ~self.has_gpu).any():
-            fits &= ~self.has_gpu
+        self.kept_scores[kind] = scores, len(self.used_nodes)
+        if len(self.kept_scores) > MAX_KEPT_SCORES:
+            del self.kept_scores[next(iter(self.kept_scores))]  # the least recently used
 
-        candidates = np.flatnonzero(fits)
-        if len(candidates) == 0:
-            return None
+        best_nodes = scores.argmin(axis=1).tolist()
+        return next((node for row, node in zip(scores, best_nodes, strict=True) if row[node] < np.inf), None)
 
-        host_fractions = (self.free[candidates] / self.max_capacity).sum(axis=1)
-        gpu_fractions = self.free_gpu[candidates].sum(axis=1) / (WHOLE_GPU * max(self.max_gpus, 1))
-        return int(candidates[(host_fractions + gpu_fractions).argmin()])
+    def _scores(self, pod: _Pod, nodes: LongArray) -> Array:
+        """Return the free resources of n nodes, [2, n], in the row of first or of second choice; otherwise infinity."""
+        free, free_gpu = self.free[nodes], self.free_gpu[nodes]
+        fits = (free[:, 0] >= pod.cpu) & (free[:, 1] >= pod.memory)
+        fits &= (free_gpu >= pod.gpu_milli).sum(axis=1) >= pod.n_gpus
+        if pod.gpu_models:
+            fits &= np.isin(self.gpu_models[nodes], list(pod.gpu_models))
+
+        gpu_fractions = free_gpu.sum(axis=1) / (WHOLE_GPU * max(self.max_gpus, 1))
+        fractions = (free / self.max_capacity).sum(axis=1) + gpu_fractions
+        is_second_choice = self.has_gpu[nodes] & (pod.n_gpus == 0)
+        return np.where([fits & ~is_second_choice, fits & is_second_choice], fractions, np.inf)
 
     def place(self, pod: _Pod, node_index: int) -> tuple[int, ...]:
         """Place the pod on the fullest GPUs of the node that have room, and return them in ascending order."""
@@ -234,6 +247,7 @@ class _BestFitScheduler:
         gpus_with_room = np.flatnonzero(free_gpu >= pod.gpu_milli)
         gpus = gpus_with_room[np.argsort(free_gpu[gpus_with_room], kind="stable")][: pod.n_gpus]
 
+        self.used_nodes.append(node_index)
         self.free[node_index] -= (pod.cpu, pod.memory)
         free_gpu[gpus] -= pod.gpu_milli
         return tuple(sorted(gpus.tolist()))

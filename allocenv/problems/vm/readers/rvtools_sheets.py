@@ -117,8 +117,11 @@ def _read_workbook(path: Path, suffixes: tuple[str, ...]) -> dict[str, bytes]:
 
 def _to_csv(sheet_rows: Iterable[Sequence[Any]]) -> bytes:
     """Return a worksheet as CSV, with one line for each row."""
+    rows = [list(map(_cell_text, row)) for row in sheet_rows]
+    width = max(map(len, rows), default=0)
+
     text = StringIO()
-    csv.writer(text).writerows(map(_cell_text, row) for row in sheet_rows)
+    csv.writer(text).writerows(row + [""] * (width - len(row)) for row in rows)
     return text.getvalue().encode()
 
 

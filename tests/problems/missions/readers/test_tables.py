@@ -81,6 +81,15 @@ def test_decimal_commas_are_converted_in_lists_of_numbers_but_not_of_names(tmp_p
     assert file.tasks[0]["entity"] == ["1,5"]
 
 
+def test_abilities_match_in_any_spelling_unless_one_list_has_both(tmp_path):
+    people = "abilities\nHeat pump;C;c\nheat-pump\n"
+    file = read_mission_file(*csv_files(tmp_path, people, "need_HEAT_PUMP,need_c\n1,2\n"))
+
+    assert file.abilities == ("Heat pump", "C", "c")
+    assert [entity["abilities"] for entity in file.entities] == [[1, 1, 1], [1, 0, 0]]
+    assert file.tasks[0]["needs"] == [1, 0, 2]
+
+
 def test_a_users_ability_named_anyone_stays_distinct(tmp_path):
     file = read_mission_file(*csv_files(tmp_path, "abilities\nanyone\ngas\n", "id\nvisit\n"))
 
