@@ -1,13 +1,16 @@
 """Inputs past a limit are refused before they take the memory, and the manual states each limit."""
 
 import gzip
+import re
 import tracemalloc
 from contextlib import contextmanager
 from pathlib import Path
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
 
+from allocenv.cli import app as cli
 from allocenv.problems.budget.readers.history import read_history
 from allocenv.problems.missions.readers.mission import read_mission_file
 from allocenv.problems.missions.readers.to_routing import to_routing_mission
@@ -97,3 +100,12 @@ def test_a_mission_takes_little_more_than_its_matrix(tmp_path):
 
     with at_most_megabytes(1.25 * 8 * 3001**2 / 1e6):
         to_routing_mission(read_mission_file(*paths))
+
+
+def test_a_lack_of_memory_is_reported_in_one_line(monkeypatch, capsys):
+    monkeypatch.setattr(cli, "app", lambda prog_name: np.empty(2**60, np.uint8))
+    monkeypatch.setattr(cli, "gc", Mock())
+
+    with pytest.raises(SystemExit, match="2"):
+        cli.main()
+    assert re.fullmatch(r"Error: out of memory \(Unable to allocate 1.00 EiB.*\n", capsys.readouterr().err)
