@@ -4,7 +4,7 @@ Trainers log the text of a prompt, not its id. Different questions can share a t
 """
 
 from collections import Counter
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Sequence
 from typing import NamedTuple, TypeAlias
 
 from allocenv.utils.notes import Note, Weight
@@ -22,14 +22,11 @@ class QuestionFields(NamedTuple):
     details: Details
 
 
-def question_details(cells: Mapping[str, object], source_column: str | None) -> Details:
-    """Return a line's non-empty DETAIL_COLUMNS, and its source, since each data set may count its ids from 0."""
-    columns = DETAIL_COLUMNS if source_column is None else dict.fromkeys([*DETAIL_COLUMNS, source_column])
-    return tuple((column, repr(cells[column])) for column in columns if cells.get(column) not in (None, ""))
-
-
 def identity_of(question: QuestionFields, source_columns: Container[str]) -> str:
     """Return what identifies a question within its data set. A log may name the data sets only once it has several."""
+    if not question.details:
+        return question.name
+
     values = [
         value.strip("'") for column, value in question.details if column not in source_columns
     ]  # CSV has no types
@@ -38,6 +35,9 @@ def identity_of(question: QuestionFields, source_columns: Container[str]) -> str
 
 def name_questions(questions: Sequence[QuestionFields]) -> tuple[list[str], list[Note]]:
     """Return a distinct id for each question, and a note for the user if some ids had to include details."""
+    if not any(question.details for question in questions):
+        return [question.name for question in questions], []
+
     name_counts = Counter(question.name for question in questions)
     ids = []
     used_columns: set[str] = set()
