@@ -8,7 +8,7 @@ import allocenv
 from allocenv.agents.config.layers import ConfigLayers
 from allocenv.agents.engines.fine_tuning import adapt
 from allocenv.evaluation.analysis.summary import values_by_run
-from allocenv.evaluation.tables.text import cautions
+from allocenv.evaluation.tables.sentences import cautions
 from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.readers.write import write_trace
 from allocenv.tools.registry import planners_params

@@ -20,16 +20,8 @@ from allocenv.evaluation.tables.overview import (
     print_evaluations,
     remarks,
 )
-from allocenv.evaluation.tables.text import (
-    cautions,
-    describe_warnings,
-    html_table,
-    markdown_table,
-    print_table,
-    short_notes,
-    short_rows,
-    table_title,
-)
+from allocenv.evaluation.tables.sentences import cautions, describe_warnings, short_notes, table_title
+from allocenv.evaluation.tables.text import html_table, markdown_table, print_table, short_rows
 from allocenv.utils.display.console import printed_text
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import ArgumentError, UserError

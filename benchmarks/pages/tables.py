@@ -16,7 +16,8 @@ import sys
 from dataclasses import replace
 
 from allocenv.evaluation.files.result_files import read_results
-from allocenv.evaluation.tables.text import interval_units, legend, markdown_table
+from allocenv.evaluation.tables.sentences import interval_units, legend
+from allocenv.evaluation.tables.text import markdown_table
 from allocenv.utils.display.escaping import markdown_text
 from benchmarks.pages import overviews
 from benchmarks.pages.marks import ROOT, STORED, page_of, replace_table

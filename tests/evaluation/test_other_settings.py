@@ -11,7 +11,7 @@ from allocenv.agents.data.feature_ranges import describe_departures, ranges_in_t
 from allocenv.core.solving.rollout import reporting_steps
 from allocenv.evaluation.analysis.summary import best_rule
 from allocenv.evaluation.inputs import setting
-from allocenv.evaluation.tables.text import cautions, legend
+from allocenv.evaluation.tables.sentences import cautions, legend
 from allocenv.examples.admission import Admission
 from allocenv.examples.bin_packing import BinPacking
 from allocenv.examples.inventory import Inventory

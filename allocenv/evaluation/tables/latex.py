@@ -13,7 +13,7 @@ from allocenv.evaluation.analysis.summary import (
     summarize,
 )
 from allocenv.evaluation.tables.columns import NO_VALUE, Cell, main_cells, name_cell, without_constant_columns
-from allocenv.evaluation.tables.text import (
+from allocenv.evaluation.tables.sentences import (
     NOT_SIGNIFICANT_SENTENCE,
     PARTIAL_GAP,
     count_instances,

@@ -22,14 +22,13 @@ from allocenv.evaluation.analysis.summary import (
     summarize,
 )
 from allocenv.evaluation.tables.columns import NO_VALUE, difference_cell, name_cell
-from allocenv.evaluation.tables.text import (
+from allocenv.evaluation.tables.sentences import (
     INTERVAL_SENTENCE,
     NOT_SIGNIFICANT_SENTENCE,
     cautions,
     describe_warnings,
-    markdown_grid,
-    wrap_sentences,
 )
+from allocenv.evaluation.tables.text import markdown_grid, wrap_sentences
 from allocenv.evaluation.tables.trainings import describe_differences, describe_lengths
 from allocenv.utils.display.console import print_lines
 from allocenv.utils.display.escaping import markdown_text

@@ -11,7 +11,7 @@ from allocenv.agents.solvers.portfolio import default_portfolio, portfolio_with
 from allocenv.cli.app import app
 from allocenv.core.solving.clock import counted
 from allocenv.core.solving.solver import SolverOptions
-from allocenv.evaluation.tables.text import cautions
+from allocenv.evaluation.tables.sentences import cautions
 from allocenv.planner import run_portfolio
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.readers.bytedance import write_bytedance

@@ -13,7 +13,8 @@ from allocenv.core.reporting.rows import Column, Row
 from allocenv.evaluation.analysis.summary import PERCENT, choose_reference, summarize
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.latex import latex_table
-from allocenv.evaluation.tables.text import footnotes, markdown_table, print_table, table_title
+from allocenv.evaluation.tables.sentences import footnotes, table_title
+from allocenv.evaluation.tables.text import markdown_table, print_table
 from allocenv.utils.display.console import printed_text
 from allocenv.utils.notes import Note, Weight
 
