@@ -16,7 +16,8 @@ from allocenv.checker.leakage import READS_THE_FUTURE
 from allocenv.core.batch import Batch
 from allocenv.evaluation import kinds
 from allocenv.heuristics import random_legal
-from allocenv.problems.registry import REGISTRY, scale_methods, solvers_of
+from allocenv.problems.registry import REGISTRY, solvers_of
+from allocenv.problems.score_scale import scale_methods
 from tests.support import variants
 from tests.support.training import SHORT_TRAINING, SMALL_PARAMS, assert_same_weights, train_briefly
 

@@ -28,7 +28,9 @@ from allocenv.core.solving.replay import replay
 from allocenv.core.solving.rollout import BATCH_INSTANCES
 from allocenv.core.solving.solver import BOUND_TOLERANCE, ORACLE, Solution, SolverOptions, SolverSpec
 from allocenv.heuristics import GENERAL_SOLVERS, ORACLE_GREEDY
-from allocenv.problems.registry import registrations, reuse_key, scale_methods, solvers_of, spec_of
+from allocenv.problems.dependencies import reuse_key
+from allocenv.problems.registry import registrations, solvers_of, spec_of
+from allocenv.problems.score_scale import scale_methods
 from allocenv.problems.variants import control_class, control_of
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.processes.pickling import UnpicklableError

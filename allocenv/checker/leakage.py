@@ -37,7 +37,8 @@ from allocenv.core.solving.rollout import rollout
 from allocenv.core.solving.room import with_room_for
 from allocenv.core.solving.solver import ORACLE, Solution, Solver, SolverOptions, stop_after
 from allocenv.heuristics import GENERAL_SOLVERS, random_legal
-from allocenv.problems.registry import built_in, is_user_defined, scale_methods, solvers_of, spec_of
+from allocenv.problems.registry import built_in, is_user_defined, solvers_of, spec_of
+from allocenv.problems.score_scale import scale_methods
 from allocenv.problems.variants import control_of
 
 # The warnings, as tables show them.

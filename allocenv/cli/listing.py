@@ -28,7 +28,8 @@ from allocenv.cli.environment_page import environment_page, feature_lists
 from allocenv.core import Problem
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.problems.descriptions import baseline_descriptions
-from allocenv.problems.registry import PROBLEMS, REGISTRY, built_in, scale_methods, spec_of, split_form
+from allocenv.problems.registry import PROBLEMS, REGISTRY, built_in, spec_of, split_form
+from allocenv.problems.score_scale import scale_methods
 from allocenv.utils.display.console import report_console
 from allocenv.utils.files.io import read_text
 

@@ -13,7 +13,8 @@ from allocenv.core.solving.clock import counted
 from allocenv.core.solving.rollout import MakePolicy, PolicySolver, SimulatedPolicy
 from allocenv.core.solving.solver import ORACLE, SolverOptions, SolverSpec
 from allocenv.heuristics import random_legal
-from allocenv.problems.registry import scale_methods, solvers_of, spec_of
+from allocenv.problems.registry import solvers_of, spec_of
+from allocenv.problems.score_scale import scale_methods
 from allocenv.problems.variants import control_of
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import UserError

@@ -17,7 +17,8 @@ from allocenv.core.solving.replay import replay
 from allocenv.core.solving.solver import Solver, SolverOptions
 from allocenv.evaluation.inputs.baselines import available_baselines
 from allocenv.problems.budget.model import copy_row
-from allocenv.problems.registry import make_problem, scale_methods
+from allocenv.problems.registry import make_problem
+from allocenv.problems.score_scale import scale_methods
 
 N_INSTANCES = {"voting": 1_000, "budget": 100}
 

@@ -23,7 +23,7 @@ from allocenv.checker.views import check_views
 from allocenv.core.batch import Batch
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.solver import Solution, SolverOptions
-from allocenv.evaluation.running import run
+from allocenv.evaluation.running import checks
 from allocenv.evaluation.running.runner import evaluate_method
 from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.problems.registry import PROBLEMS, make_problem, solvers_of
@@ -224,14 +224,14 @@ def replayed(monkeypatch):
         names.extend(solvers)
         return leakage_warnings(problem, instances, solvers, *arguments)
 
-    monkeypatch.setattr(run, "leakage_warnings", record_and_replay)
+    monkeypatch.setattr(checks, "leakage_warnings", record_and_replay)
     return names
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", AGENTS)
 def test_no_built_in_agent_reads_the_future(name, replayed, monkeypatch):
-    monkeypatch.setattr(run, "_our_own_methods", lambda *arguments: set())
+    monkeypatch.setattr(checks, "_our_own_methods", lambda *arguments: set())
     problem = OWN_PROBLEMS.get(name, "budget")
     agents = {"mine": new_agent(f"{problem}/{name}", **SMALL_PARAMS[problem])}
 
@@ -242,7 +242,7 @@ def test_no_built_in_agent_reads_the_future(name, replayed, monkeypatch):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name, card in model_cards().items() if card["problem"] in HIDDEN_FUTURES])
 def test_no_pretrained_agent_reads_the_future(name, replayed, monkeypatch):
-    monkeypatch.setattr(run, "_our_own_methods", lambda *arguments: set())
+    monkeypatch.setattr(checks, "_our_own_methods", lambda *arguments: set())
     card = model_cards()[name]
     method = name.removeprefix(f"{card['problem']}_")
     params = {"mode": "migration"} if method == "migration" else {}

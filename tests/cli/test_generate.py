@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 import allocenv
-from allocenv.problems.registry import scale_methods
+from allocenv.problems.score_scale import scale_methods
 from tests.support.training import SMALL_PARAMS
 
 GENERATE = ("data", "generate", "vm", "--instances", "test", "--set", "n_pms=4", "--out", "stored")

@@ -18,7 +18,8 @@ from allocenv.examples.inventory import Inventory
 from allocenv.examples.job_shop import JobShop
 from allocenv.examples.lot_sizing import LotSizing
 from allocenv.examples.tardiness import Tardiness
-from allocenv.problems.registry import built_in_names, scale_methods, solvers_of, spec_of, split_form
+from allocenv.problems.registry import built_in_names, solvers_of, spec_of, split_form
+from allocenv.problems.score_scale import scale_methods
 from tests.support.notes import words
 from tests.support.training import SHORT_TRAINING, SMALL_PARAMS
 

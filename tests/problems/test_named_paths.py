@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 import allocenv
-from allocenv.problems.registry import named_paths
+from allocenv.problems.dependencies import named_paths
 from allocenv.problems.storage.simulator.devices import DEVICES, write_device
 from tests.support.own_inputs import write, write_log
 from tests.support.training import SHORT_TRAINING, SMALL_PARAMS

@@ -8,7 +8,8 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.problems.registry import REGISTRY, scale_methods
+from allocenv.problems.registry import REGISTRY
+from allocenv.problems.score_scale import scale_methods
 from tests.support import variants
 from tests.support.paths import DOCS
 from tests.support.training import SMALL_PARAMS

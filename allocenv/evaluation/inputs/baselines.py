@@ -20,7 +20,8 @@ from allocenv.evaluation import kinds
 from allocenv.evaluation.kinds import RANDOM
 from allocenv.heuristics import GENERAL_SOLVERS, ORACLE_GREEDY, random_legal
 from allocenv.planner import as_solver
-from allocenv.problems.registry import built_in, is_user_defined, scale_methods, solvers_of, spec_of
+from allocenv.problems.registry import built_in, is_user_defined, solvers_of, spec_of
+from allocenv.problems.score_scale import scale_methods
 from allocenv.utils.code.imports import is_import_path
 from allocenv.utils.display.spelling import parse_names
 from allocenv.utils.errors import ArgumentError, UserError

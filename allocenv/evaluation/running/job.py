@@ -19,8 +19,10 @@ from allocenv.evaluation.inputs.baselines import available_baselines, choose_bas
 from allocenv.evaluation.inputs.setting import Setting, problem_for
 from allocenv.evaluation.running.collecting import ShowProgress, no_progress
 from allocenv.evaluation.running.runner import Method, MethodRunner, WorkItem
+from allocenv.problems.dependencies import reuse_key
 from allocenv.problems.environment_ids import environment_id_of, is_other_version, recorded_id
-from allocenv.problems.registry import registrations, reuse_key, scale_methods, spec_of
+from allocenv.problems.registry import registrations, spec_of
+from allocenv.problems.score_scale import scale_methods
 from allocenv.problems.variants import control_of
 from allocenv.utils.errors import ArgumentError, one_line
 from allocenv.utils.hashing import fingerprint

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from allocenv.core.reporting.rows import Row
 from allocenv.evaluation.running.runner import MethodRunner
-from allocenv.problems.registry import reuse_key
+from allocenv.problems.dependencies import reuse_key
 from allocenv.utils.code.provenance import machine
 from allocenv.utils.hashing import fingerprint, ignored_fields
 from allocenv.utils.processes.task_cache import ResultCache, cache_bytes, results_folder, trim_caches

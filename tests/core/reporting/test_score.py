@@ -7,7 +7,8 @@ import pytest
 
 from allocenv.core.reporting.score import ObjectiveLabel, Scale, verdict
 from allocenv.core.reporting.statistics import Interval
-from allocenv.problems.registry import make_problem, scale_methods
+from allocenv.problems.registry import make_problem
+from allocenv.problems.score_scale import scale_methods
 from tests.support.toy_problem import Toy
 
 

@@ -81,7 +81,7 @@ def test_a_subclass_or_a_spec_of_the_users_is_evaluated_again(monkeypatch):
     evaluate(Variant())
     assert evaluate(Variant()).details["reused"] == []
 
-    monkeypatch.setitem(registry._user_specs, Voting, registry.spec_of(Voting))
+    monkeypatch.setitem(registry._registrations, Voting, lambda: None)
     assert evaluate().details["reused"] == []
 
 

@@ -16,7 +16,8 @@ from allocenv.evaluation.suite.entries import as_algorithm
 from allocenv.evaluation.suite.files import collect_results
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC
 from allocenv.evaluation.suite.tasks import TASKS, VERSION, choose_tasks
-from allocenv.problems.registry import REGISTRY, make_problem, scale_methods
+from allocenv.problems.registry import REGISTRY, make_problem
+from allocenv.problems.score_scale import scale_methods
 from allocenv.utils.hashing import checksum
 
 SCALE_BY_VERSION = {9: "b1146dacc1164b62"}

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from allocenv.core.solving.rollout import rollout
-from allocenv.problems.registry import scale_methods
+from allocenv.problems.score_scale import scale_methods
 from allocenv.problems.storage.instances.sets import replay_of
 from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.problem import Storage

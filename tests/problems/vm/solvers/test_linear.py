@@ -6,7 +6,8 @@ from allocenv.agents.solvers.portfolio import default_portfolio
 from allocenv.evaluation.suite.anchors import baseline_objectives
 from allocenv.evaluation.suite.task import TestSet
 from allocenv.planner import run_portfolio
-from allocenv.problems.registry import scale_methods, solvers_of
+from allocenv.problems.registry import solvers_of
+from allocenv.problems.score_scale import scale_methods
 from allocenv.problems.vm.problem import VMRescheduling
 
 
