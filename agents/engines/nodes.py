@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.config.code import changed_parts, code_of
 from allocenv.agents.engines.node_data import DataCheck, WorkerInput
+from allocenv.agents.run_code import changed_parts, code_of
 from allocenv.core import Problem
 from allocenv.utils.code.edited_modules import edited_modules
 from allocenv.utils.code.provenance import code_fingerprint

@@ -5,7 +5,6 @@ from pathlib import Path
 
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config import RunConfig
-from allocenv.agents.config.code import code_of, users_modules
 from allocenv.agents.config.commands import built_in_changes, train_command
 from allocenv.agents.config.toml import format_value
 from allocenv.agents.files import formats
@@ -13,6 +12,7 @@ from allocenv.agents.files.model_cards import OUTSIDE_DATA
 from allocenv.agents.files.runs import CONFIG_FILE
 from allocenv.agents.files.step_unit import DECISIONS
 from allocenv.agents.files.training_summary import TrainingSummary
+from allocenv.agents.run_code import code_of, users_modules
 from allocenv.agents.training.extensions import lengths_of
 from allocenv.agents.training.run_dir import CHANGEABLE_KEYS, recorded_sessions
 from allocenv.problems.registry import REGISTRY

@@ -7,7 +7,6 @@ from typing import Any
 
 from allocenv.agents.base import EPISODES, Trainable
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.config.code import code_of
 from allocenv.agents.data.training_data import RunData
 from allocenv.agents.files.checkpoint import (
     CheckpointHeader,
@@ -19,6 +18,7 @@ from allocenv.agents.files.checkpoint import (
 )
 from allocenv.agents.files.runs import CHECKPOINTS_FOLDER
 from allocenv.agents.nn.random_state import get_rng_state, set_rng_state
+from allocenv.agents.run_code import code_of
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.history import ValidationHistory
 from allocenv.core import Problem

@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Any
 
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.config.code import VERSION, changed_parts, code_of, named_code
 from allocenv.agents.config.earlier_defaults import with_stored_defaults
 from allocenv.agents.config.overrides import apply_override, flatten_tables
 from allocenv.agents.data.training_data import DataHistory, RunData
 from allocenv.agents.files import formats
+from allocenv.agents.run_code import VERSION, changed_parts, code_of, named_code
 from allocenv.agents.training.preflight import read_init
 from allocenv.agents.training.run_dir import CHANGEABLE_KEYS, first_difference
 from allocenv.agents.tuning.trial_configs import NEW_SEARCH_ADVICE

@@ -9,7 +9,8 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.agents.config import RunConfig, code, format_assignments, resolving
+from allocenv.agents import run_code
+from allocenv.agents.config import RunConfig, format_assignments, resolving
 from allocenv.agents.files.checkpoint import read_checkpoint, read_header
 from allocenv.agents.files.runs import find_runs
 from allocenv.agents.training.run_dir import find_checkpoint, read_evaluations, recorded_sessions
@@ -44,8 +45,8 @@ def upgrade(monkeypatch):
         def changed_files(*arguments):
             return {name: file._replace(checksum="later") for name, file in imported_files(*arguments).items()}
 
-        monkeypatch.setattr(code, "imported_files", changed_files)
-        monkeypatch.setattr(code, "_first_hashes", {})
+        monkeypatch.setattr(run_code, "imported_files", changed_files)
+        monkeypatch.setattr(run_code, "_first_hashes", {})
         for name, module in list(sys.modules.items()):
             if name.startswith("allocenv.") and vars(module).get("library_version") is library_version:
                 monkeypatch.setattr(module, "library_version", lambda: "99.0")

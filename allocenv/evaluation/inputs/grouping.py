@@ -5,11 +5,11 @@ from collections.abc import Hashable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from allocenv.agents.acting.agent import Agent
-from allocenv.agents.config.code import experiment_keys
 from allocenv.agents.files.labels import group_names
 from allocenv.agents.files.runs import find_runs, group_seeds
 from allocenv.agents.loading.load import load
 from allocenv.agents.loading.trained import TrainedAgent
+from allocenv.agents.run_code import experiment_keys
 from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import UserError
 

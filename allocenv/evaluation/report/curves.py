@@ -8,10 +8,10 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.config.code import Code, experiment_keys
 from allocenv.agents.files import formats
 from allocenv.agents.files.labels import group_names
 from allocenv.agents.files.runs import RESULTS_FILE, group_seeds
+from allocenv.agents.run_code import Code, experiment_keys
 from allocenv.agents.training.run_dir import (
     last_weights,
     read_baselines,

@@ -5,9 +5,9 @@ from collections.abc import Mapping
 import numpy as np
 
 from allocenv.agents.acting.agent import Agent
-from allocenv.agents.config.code import named_code
 from allocenv.agents.config.overrides import flatten_tables
 from allocenv.agents.engines.options import EngineOptions
+from allocenv.agents.run_code import named_code
 from allocenv.checker.future import other_future
 from allocenv.checker.leakage import (
     REWARDS_READ_TEST_DATA,

@@ -11,12 +11,12 @@ from allocenv.agents.acting.agent import Agent
 from allocenv.agents.base import Trainable
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.catalog import find_config
-from allocenv.agents.config.code import Code, code_of
+from allocenv.agents.config.imports import read_config_file
 from allocenv.agents.config.overrides import apply_override, as_entries, to_plain
 from allocenv.agents.config.resolving import is_agent, resolve_config
-from allocenv.agents.config.stored_code import read_config_file
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.registry import agent_class, base_agent
+from allocenv.agents.run_code import Code, code_of
 from allocenv.agents.training import loop
 from allocenv.agents.two_stage.agent import TwoStageParams
 from allocenv.agents.two_stage.networks import reads_graph

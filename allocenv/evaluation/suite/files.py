@@ -10,7 +10,7 @@ from pathlib import Path
 
 import numpy as np
 
-from allocenv.agents.config.code import changed_parts
+from allocenv.agents.run_code import changed_parts
 from allocenv.core.instances.instance_sets import VALIDATION
 from allocenv.evaluation.suite.anchors import anchors_of, stored_anchors
 from allocenv.evaluation.suite.records import Record, read_record, record_files

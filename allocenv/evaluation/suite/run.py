@@ -5,8 +5,8 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from allocenv.agents.config.code import changed_parts
 from allocenv.agents.engines.options import EngineOptions
+from allocenv.agents.run_code import changed_parts
 from allocenv.evaluation.suite.algorithms import Algorithm, TrainedAgents
 from allocenv.evaluation.suite.entries import as_algorithm, default_name
 from allocenv.evaluation.suite.fair_configs import validate_configs

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, NamedTuple
 
-from allocenv.agents.config.code import Code, environment_code
+from allocenv.agents.run_code import Code, environment_code
 from allocenv.core import Instance, Problem
 from allocenv.core.instances.instance_sets import TEST_SEED, VALIDATION, sample_set
 from allocenv.evaluation.inputs.setting import choose_setting

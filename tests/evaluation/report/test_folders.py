@@ -142,7 +142,7 @@ def test_evaluate_saves_nothing_through_a_link(succeeds, tmp_path, caplog):
 @pytest.mark.slow
 def test_no_result_that_is_reused_lies_beside_the_runs(result_cache, succeeds, monkeypatch, tmp_path):
     monkeypatch.setattr(ResultCache, "remove", lambda cache: None)  # as if the evaluation were killed at its end
-    monkeypatch.setattr("allocenv.problems.registry.is_edited_since_import", lambda: False)
+    monkeypatch.setattr("allocenv.problems.dependencies.is_edited_since_import", lambda: False)
 
     succeeds("evaluate", train_briefly(), "--limit", 2, "--against", "naive")
 

@@ -9,7 +9,7 @@ import pytest
 import allocenv
 from allocenv.agents.training.baselines import start_baselines
 from allocenv.agents.training.validation import Validation
-from allocenv.problems import registry
+from allocenv.problems import dependencies, registry
 from allocenv.problems.storage.simulator.devices import DEVICES, write_device
 from allocenv.problems.voting.problem import Voting
 from allocenv.utils.processes import task_cache
@@ -34,7 +34,7 @@ def _with_cache(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv(SIZE_VARIABLE)
     monkeypatch.setattr(task_cache, "user_cache_path", lambda *_, **__: tmp_path / "cache")
-    monkeypatch.setattr(registry, "is_edited_since_import", lambda: False)  # as it is while a developer works
+    monkeypatch.setattr(dependencies, "is_edited_since_import", lambda: False)  # as it is while a developer works
 
 
 def evaluate(problem="voting", **options):

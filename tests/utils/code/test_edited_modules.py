@@ -9,7 +9,7 @@ import time
 import pytest
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.config.code import code_of
+from allocenv.agents.run_code import code_of
 from allocenv.utils.code.edited_modules import edited_modules
 from allocenv.utils.display.log import warn_once
 from allocenv.utils.processes.pickling import UnpicklableError
@@ -111,8 +111,8 @@ def test_a_problem_that_was_edited_after_its_import_does_not_pass_for_its_file(i
 
     recorded = code_of(config)
 
-    monkeypatch.setattr("allocenv.agents.config.code._first_hashes", {})  # as in a new process
-    monkeypatch.setattr("allocenv.agents.config.code.edited_modules", lambda **options: [])
+    monkeypatch.setattr("allocenv.agents.run_code._first_hashes", {})  # as in a new process
+    monkeypatch.setattr("allocenv.agents.run_code.edited_modules", lambda **options: [])
     assert (code_of(config) != recorded) == is_edited
     assert ("tariff was saved while Python ran" in caplog.text) == is_edited
     del sys.modules[name]

@@ -1,6 +1,5 @@
-"""Checks that a stored config runs no code that came with it, unless the user trusts it. See SECURITY.md."""
+"""The classes and pickles that a config names. Those that came with it are refused, unless the user trusts them."""
 
-import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -8,8 +7,8 @@ from typing import Any
 from allocenv.agents.config.errors import ConfigError
 from allocenv.agents.config.overrides import flatten_tables, parse_assignments
 from allocenv.agents.config.toml import read_toml
-from allocenv.agents.files.runs import is_run
-from allocenv.utils.code.imports import files_run_by_import, is_import_path, package_folders
+from allocenv.agents.files.stored_code import untrusted_file
+from allocenv.utils.code.imports import is_import_path
 from allocenv.utils.code.trust import is_code_trusted
 
 _ADVICE = "If you trust it, write `allocenv --trust-code COMMAND`, or in Python `with allocenv.trust_code():`"
@@ -34,7 +33,7 @@ def validate_imports(tables: Mapping[str, Any], file: Path) -> None:
 
     for key, value in flatten_tables(tables).items():
         for path in import_paths(value):
-            code_file = _untrusted_file(path.partition(":")[0], file)
+            code_file = untrusted_file(path.partition(":")[0], file)
             if code_file is not None:
                 statement = f"{key}: found {path!r}, which would run the code in {code_file}. {_ADVICE}"
                 raise ConfigError.saying(str(file), statement)
@@ -57,23 +56,3 @@ def import_paths(value: object) -> Iterator[str]:
         yield from filter(is_import_path, value.split("/"))
         if value.lstrip().find("=") > 0:
             yield from import_paths(parse_assignments([value]))
-
-
-def _untrusted_file(module_name: str, stored_file: Path) -> Path | None:
-    """Return the file that importing a module would run, if that needs the user's permission."""
-    code_files = files_run_by_import(module_name)
-    if not code_files:
-        return None
-
-    folder = stored_file.parent
-    is_within = is_run(folder) and any(_lies_in(code_file, folder) for code_file in code_files)
-    is_around = any(_lies_in(stored_file, package) for package in package_folders(module_name))
-    is_ours = module_name.partition(".")[0] == "allocenv"  # the built-in configs lie inside our own package
-    is_program = any(code_file.stem == "__main__" for code_file in code_files)
-    return code_files[-1] if is_within or (is_around and not is_ours) or is_program else None
-
-
-def _lies_in(path: Path, folder: Path) -> bool:
-    """Return whether a path is within a folder, as it is written or with its links followed."""
-    ancestors = [*Path(os.path.abspath(path)).parents, *path.resolve().parents]
-    return folder.exists() and any(ancestor.exists() and ancestor.samefile(folder) for ancestor in ancestors)

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from allocenv.agents.config.source_fingerprint import source_fingerprint
 from allocenv.utils.code.source_files import is_own_module
+from allocenv.utils.code.source_fingerprint import source_fingerprint
 
 FILES = {
     "own_problem.py": '''

@@ -6,8 +6,9 @@ from pathlib import Path
 import pytest
 
 import allocenv
-from allocenv.agents.config import RunConfig, code
-from allocenv.agents.config.code import changed_parts, code_of, named_code
+from allocenv.agents import run_code
+from allocenv.agents.config import RunConfig
+from allocenv.agents.run_code import changed_parts, code_of, named_code
 from allocenv.agents.tuning.conditions import validate_same_search
 from allocenv.evaluation.inputs.grouping import load_agent_groups
 from allocenv.utils.code.source_files import imported_files
@@ -50,9 +51,9 @@ def edit_allocenv(monkeypatch):
             files = imported_files(*arguments)
             return files | {key: file._replace(checksum="edited") for key, file in files.items() if f".{name}." in key}
 
-        monkeypatch.setattr(code, "imported_files", edited_files)
+        monkeypatch.setattr(run_code, "imported_files", edited_files)
 
-    monkeypatch.setattr(code, "_first_hashes", {})
+    monkeypatch.setattr(run_code, "_first_hashes", {})
     return edit
 
 

@@ -10,10 +10,9 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
+from allocenv.agents.config.imports import import_paths
 from allocenv.agents.config.overrides import flatten_tables
 from allocenv.agents.config.run import RunConfig
-from allocenv.agents.config.source_fingerprint import source_fingerprint
-from allocenv.agents.config.stored_code import import_paths
 from allocenv.agents.registry import agent_class
 from allocenv.core.problem.base import definition_times
 from allocenv.problems.registry import PROBLEMS, REGISTRY, built_in
@@ -28,6 +27,7 @@ from allocenv.utils.code.source_files import (
     modules_fingerprint,
     top_level,
 )
+from allocenv.utils.code.source_fingerprint import source_fingerprint
 from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import checksum, fingerprint
