@@ -64,7 +64,7 @@ NAVIGATION = {
     "How-to guides": [
         *pages("how_to", "train", "monitor", "load", "evaluate", "deploy", "change_one_thing", "own_network"),
         *pages("how_to", "benchmark", "benchmark_files", "recorded_data", "second_cost", "fast_problems"),
-        *pages("how_to", "ray", "compile"),
+        *pages("how_to", "ray", "compile", "upgrade"),
     ],
     "Results": [
         "docs/results/README",
@@ -81,6 +81,7 @@ NAVIGATION = {
     "Reference": [
         f"{GENERATED}/command_line",
         *pages("reference", "api", "training", "agents", "evaluation", "environments", "problems", "benchmark"),
+        *pages("reference", "files"),
         *(f"{entry.env_name} <{GENERATED}/{name}>" for name, entry in REGISTRY.items()),
         "CONTRIBUTING",
         "SECURITY",

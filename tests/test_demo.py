@@ -1,44 +1,33 @@
-"""`make demo` runs the README's own commands, with the default configs."""
+"""`make demo` takes a newcomer from nothing to a report, and can be run again."""
 
-import re
-import shlex
 import subprocess
 import sys
-from importlib.metadata import packages_distributions
+from pathlib import Path
 
 import pytest
 
-from allocenv.agents.config import RunConfig
 from tests.support.paths import ROOT
 
-
-def allocenv_commands(text):
-    """Return the arguments of each `allocenv` command that begins a line, by the command's name."""
-    lines = re.findall(r"^(?:\S*/)?allocenv (\w+) (.*)", text, re.M)
-    return {name: shlex.split(arguments, comments=True) for name, arguments in lines}
+SHORT = "--set train.total_steps=1 --set train.n_eval_episodes=1 --set train.figures=false"
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="needs make")
-def test_the_demo_trains_what_the_readme_does_and_one_maskable_ppo_and_shortens_nothing():
-    demo = allocenv_commands(subprocess.check_output(["make", "--dry-run", "demo-commands"], cwd=ROOT, text=True))
-    readme = allocenv_commands((ROOT / "README.md").read_text("utf-8"))
-    *configs, option, runs, _ = demo["train"]
-
-    assert list(demo) == ["train", "evaluate", "compare"]
-    assert option == "--out"
-    assert set(readme["train"]) < set(configs)
-    assert [RunConfig.load(name).agent for name in configs if name not in readme["train"]] == ["maskable_ppo"]
-    assert demo["evaluate"] == [runs, ">/dev/null"]
-    assert demo["compare"][0] == runs
+def run_demo(folder):
+    """Run the commands of the demo with this installation, on one briefly trained agent, and return their output."""
+    variables = [f"BIN={Path(sys.executable).parent}", "LIBRARY_MARK=", f"DEMO_CONFIGS=task {SHORT}"]
+    command = ["make", "--file", ROOT / "Makefile", "demo-commands", *variables]
+    return subprocess.run(command, cwd=folder, check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
-@pytest.mark.slow
-def test_the_environments_compile_with_the_packages_that_are_installed_first():
-    """Make ignores a failure of that job, which would only slow the demo down."""
-    (named,) = re.findall(r"\(INSTALL\) (numba .*)", (ROOT / "Makefile").read_text())
-    their_dependencies = ["numpy", "llvmlite", "cloudpickle", "typing_extensions", "farama_notifications", "packaging"]
-    present = {"allocenv", "docs", *named.replace("-", "_").split(), *their_dependencies, *sys.stdlib_module_names}
-    absent = dict.fromkeys(packages_distributions().keys() - present)  # None in sys.modules makes an import fail
+@pytest.mark.long
+@pytest.mark.posix("make")
+def test_the_demo_prints_one_table_and_writes_a_report_and_trains_nothing_twice(tmp_path):
+    output = run_demo(tmp_path)
+    (weights, *_) = sorted(tmp_path.glob("out/demo/runs/task/*/*/checkpoints/step-*/*"))
+    written = weights.stat().st_mtime_ns
 
-    script = f"import sys; sys.modules.update({absent}); import docs.demo.compile_environments"
-    subprocess.run([sys.executable, "-c", script], cwd=ROOT, check=True)
+    assert output.count(" yours ") == 1
+    assert "tensorboard --logdir out/demo/runs" in output
+    assert "two_stage" in (tmp_path / "out" / "demo" / "report.html").read_text("utf-8")
+
+    run_demo(tmp_path)
+    assert weights.stat().st_mtime_ns == written

@@ -63,9 +63,9 @@ def test_only_public_names_are_used(path):
     assert ours <= set(allocenv.__all__)
 
 
-def test_each_notebook_is_in_the_readme():
-    readme = (FOLDER.parent / "README.md").read_text("utf-8")
-    assert [path.name for path in NOTEBOOKS if f"(notebooks/{path.name})" not in readme] == []
+def test_each_notebook_is_in_the_index_of_the_manual():
+    index = (FOLDER.parent / "docs" / "README.md").read_text("utf-8")
+    assert [path.name for path in NOTEBOOKS if f"(../notebooks/{path.name})" not in index] == []
 
 
 def printed_texts(path):

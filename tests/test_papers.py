@@ -8,7 +8,7 @@ import pytest
 from allocenv.cli.app import app
 from tests.support.paths import DATA, ROOT
 
-SECTION = (ROOT / "docs" / "results" / "README.md").read_text("utf-8").partition("## Running the papers")[2]
+SECTION = (ROOT / "docs" / "results" / "README.md").read_text("utf-8").partition("## The papers' methods")[2]
 COMMANDS = re.findall(r"`((?:train|evaluate|plan) [^`]+)`", SECTION)
 PENDING_POD = DATA / "cases" / "vm" / "kubernetes" / "01_one_move.json"
 
@@ -50,7 +50,7 @@ def test_the_list_names_every_founding_method():
     )
 
     assert [method for method in methods if method not in SECTION] == []
-    assert len(COMMANDS) >= SECTION.count("\n- ")  # at least one for each entry
+    assert len(COMMANDS) >= SECTION.count("\n- [")  # at least one for each entry
 
 
 def test_every_evaluation_has_the_naive_baseline_and_the_best_heuristic():
