@@ -30,6 +30,7 @@ from allocenv.utils.hashing import fingerprint
 from allocenv.utils.notes import Weight, with_weight
 from allocenv.wrappers.two_step import is_two_step
 from tests.support.notes import words
+from tests.support.task_configs import TASK_CONFIGS
 from tests.support.training import SHORT_TRAINING, SMALL_FILE, SMALL_PARAMS, assert_same_weights
 
 every_problem = pytest.mark.parametrize("name", REGISTRY)
@@ -39,6 +40,7 @@ OBSERVATION_KEYS = {"slots", "bins", "context", "slot_mask", "slot_bin", "stage"
 
 #: The configs whose agents need another kind of action, observation or simulation. Each has its own charts.
 OTHER_SETTINGS = {
+    "missions/projects_maskable_ppo": {"preset": "plain_projects"},
     "storage/harmonia": {"loop": "open", "accounting": "background"},
     "storage/page_value": {"loop": "open", "accounting": "background"},
     "storage/saving": {"reward": "saving"},
@@ -246,7 +248,8 @@ def test_all_configs_of_an_environment_validate_as_evaluate_does_by_default(name
         config = RunConfig.load(config_name)
 
         assert config.train.n_eval_episodes is None, config_name
-        assert config.params in environments or config.params == OTHER_SETTINGS.get(config_name), config_name
+        if config_name not in TASK_CONFIGS.values():  # those validate on their tasks, as test_task_configs.py checks
+            assert config.params in environments or config.params == OTHER_SETTINGS.get(config_name), config_name
 
 
 @every_problem

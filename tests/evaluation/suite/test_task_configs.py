@@ -1,6 +1,5 @@
 """Each task of the benchmark has a built-in config that trains, validates and tests on that task."""
 
-import re
 from dataclasses import fields, replace
 from itertools import islice
 
@@ -14,9 +13,8 @@ from allocenv.evaluation.suite.task import SYNTHETIC
 from allocenv.evaluation.suite.tasks import TASKS
 from allocenv.problems.registry import make_problem
 from allocenv.utils.hashing import fingerprint
-from tests.support.paths import DOCS
+from tests.support.task_configs import TASK_CONFIGS
 
-CONFIGS = dict(re.findall(r"^\| (\S+) \| `(\S+)` \|$", (DOCS / "how_to" / "benchmark.md").read_text("utf-8"), re.M))
 N_INSTANCES = 2
 
 every_task = pytest.mark.parametrize("task", TASKS, ids=lambda task: task.name)
@@ -29,13 +27,13 @@ def rules_of(problem, *left_out):
 
 
 def test_the_manual_names_a_config_for_each_task():
-    assert list(CONFIGS) == [task.name for task in TASKS]
+    assert list(TASK_CONFIGS) == [task.name for task in TASKS]
 
 
 @pytest.mark.slow
 @every_task
 def test_a_config_trains_as_the_benchmark_does(task):
-    config = RunConfig.load(CONFIGS[task.name])
+    config = RunConfig.load(TASK_CONFIGS[task.name])
     entry = ConfigAlgorithm("two_stage", {}).config(task, seed=0)
 
     assert config.agent_params == entry.agent_params
@@ -51,7 +49,7 @@ def test_a_config_trains_as_the_benchmark_does(task):
 @pytest.mark.slow
 @every_task
 def test_a_config_validates_and_tests_on_its_task(task):
-    problem = RunConfig.load(CONFIGS[task.name]).make_validation_problem()
+    problem = RunConfig.load(TASK_CONFIGS[task.name]).make_validation_problem()
     test_set = replace(task.test_sets[SYNTHETIC], size=N_INSTANCES)
     (validation,) = replace(task.for_validation().test_sets[SYNTHETIC], size=N_INSTANCES).load(task.problem)
 
