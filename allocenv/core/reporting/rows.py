@@ -10,6 +10,7 @@ import numpy as np
 
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.types import IntArray
+from allocenv.utils.frozen import FrozenDict
 
 
 @dataclass(frozen=True)
@@ -39,7 +40,7 @@ class Row:
 
     def __post_init__(self) -> None:
         # A user's `metrics` and `curves` may hold NumPy's numbers, which JSON does not take.
-        vars(self)["metrics"] = {name: float(value) for name, value in self.metrics.items()}
+        vars(self)["metrics"] = FrozenDict({name: float(value) for name, value in self.metrics.items()})
         vars(self)["curves"] = {name: np.asarray(values).tolist() for name, values in self.curves.items()}
 
     @property

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from typing import Any
 
 import numpy as np
@@ -12,19 +13,26 @@ from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.agents.files.training_summary import TrainingSummary
 from allocenv.core.instances.instance_sets import GIVEN_SET, TEST
 from allocenv.core.instances.origin import GENERATED, SUPPLIED
-from allocenv.core.reporting.rows import Column, Row, methods_of
+from allocenv.core.reporting.rows import Column, Row
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.kinds import ANYTIME
+from allocenv.utils.frozen import FrozenDict
 from allocenv.utils.notes import Note
 
 SHOWS_EXCESS = "shows_excess"  # the entry of `details` by which a user's `lower_bound` gets a column
 METRIC_LABELS = "metric_labels"  # in `details`: see `Report.metric_labels`
 SHOWN = "shown"  # in `details`: the rows that `compare --show` has picked, in its order
 
+_SUMMARIZED_MAPPINGS = ("kinds", "warnings", "best_known", "sources", "exposures", "searches")
+
 
 @dataclass(frozen=True, repr=False)
 class ResultData:
-    """The results of all methods on the same instances. Summaries and tables are computed from them."""
+    """The results of all methods on the same instances. Summaries and tables are computed from them.
+
+    A summary is computed only once, so the rows and the mappings that it reads are read-only copies. To change them,
+    make other results with `dataclasses.replace`.
+    """
 
     problem: str
     instances: str  # the name of the set
@@ -59,6 +67,11 @@ class ResultData:
     environment: str = ""  # the id that the methods have played; empty if there is none, or it is not known
     trainings: Mapping[str, tuple[TrainingSummary, ...]] = field(default_factory=dict)  # method -> one for each run
 
+    def __post_init__(self) -> None:
+        vars(self)["rows"] = tuple(self.rows)
+        for name in _SUMMARIZED_MAPPINGS:
+            vars(self)[name] = FrozenDict(getattr(self, name))
+
     @property
     def name(self) -> str:
         """The name of the setting, such as `vm` or `vm-n_pms=20`."""
@@ -72,12 +85,12 @@ class ResultData:
     @property
     def methods(self) -> list[str]:
         """The names of the methods, in order of appearance."""
-        return methods_of(self.rows)
+        return list(self._rows_by_method)
 
     @property
     def labels(self) -> list[str]:
         """The labels of the instances, in order of appearance."""
-        return list(dict.fromkeys(row.instance for row in self.rows))
+        return list(self._labels)
 
     @property
     def n_independent(self) -> int:
@@ -92,7 +105,7 @@ class ResultData:
     @property
     def seeds(self) -> list[int]:
         """The seeds with which the methods were run."""
-        return sorted({row.seed for row in self.rows})
+        return list(self._seeds)
 
     @property
     def subject(self) -> str:
@@ -133,14 +146,36 @@ class ResultData:
         """Return whether the instances have neither trained a method nor chosen its checkpoint."""
         return self.exposures.get(method, Exposure.NONE).is_fair
 
+    def rows_of(self, method: str) -> tuple[Row, ...]:
+        """Return the rows of a method; none if it was not run."""
+        return self._rows_by_method.get(method, ())
+
     def n_runs(self, method: str) -> int:
         """Return the number of training runs evaluated for a method."""
-        return len({row.run for row in self.rows if row.method == method})
+        return len({row.run for row in self.rows_of(method)})
 
     def final(self) -> Self:
         """Return the results with only the longest time limit of each method."""
-        max_limit: dict[str, float] = {}
-        for row in self.rows:
-            max_limit[row.method] = max(max_limit.get(row.method, -np.inf), row.limit)
+        return self._without_shorter_limits or self
 
-        return replace(self, rows=[row for row in self.rows if row.limit == max_limit[row.method]])
+    @cached_property
+    def _without_shorter_limits(self) -> Self | None:
+        """None if there are no such rows."""
+        max_limit = {method: max(row.limit for row in rows) for method, rows in self._rows_by_method.items()}
+        rows = [row for row in self.rows if row.limit == max_limit[row.method]]
+        return replace(self, rows=rows) if len(rows) < len(self.rows) else None
+
+    @cached_property
+    def _rows_by_method(self) -> dict[str, tuple[Row, ...]]:
+        groups: dict[str, list[Row]] = {}
+        for row in self.rows:
+            groups.setdefault(row.method, []).append(row)
+        return {method: tuple(rows) for method, rows in groups.items()}
+
+    @cached_property
+    def _labels(self) -> tuple[str, ...]:
+        return tuple(dict.fromkeys(row.instance for row in self.rows))
+
+    @cached_property
+    def _seeds(self) -> tuple[int, ...]:
+        return tuple(sorted({row.seed for row in self.rows}))

@@ -26,6 +26,7 @@ from allocenv.core.reporting.statistics import (
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.result_data import SHOWN, ResultData
 from allocenv.utils.errors import ArgumentError
+from allocenv.utils.frozen import computed_once
 
 REFERENCE_ROLES = (kinds.NAIVE, kinds.HEURISTIC, kinds.PRETRAINED)  # these words stand for a method, as in `against`
 GAP_TOLERANCE = 1e-9  # an objective this close to the best known one, or to a bound, has reached it
@@ -205,15 +206,17 @@ def validate_reference(reference: str | None, kind_by_method: Mapping[str, str])
         raise ArgumentError(f"`reference`: expected one of {', '.join(choices)}, got {reference!r}.")
 
 
+@computed_once
 def is_valid(results: ResultData, method: str) -> bool:
     """Return whether a method was run, all of its plans are legal, and it has no warning."""
-    legal = [row.legal for row in results.rows if row.method == method]
+    legal = [row.legal for row in results.rows_of(method)]
     return bool(legal) and all(legal) and method not in results.warnings
 
 
+@computed_once
 def values_by_run(results: ResultData, method: str, field: Literal["objective", "start"] = "objective") -> Array:
     """Return a field of a method's rows, [training runs, instances, seeds]."""
-    values = {(row.run, row.instance, row.seed): getattr(row, field) for row in results.rows if row.method == method}
+    values = {(row.run, row.instance, row.seed): getattr(row, field) for row in results.rows_of(method)}
     runs = sorted({run for run, _, _ in values})
     labels = results.labels
     seeds = results.seeds
@@ -228,6 +231,7 @@ def values_by_instance(results: ResultData, method: str, field: Literal["objecti
     return means
 
 
+@computed_once
 def best_known(results: ResultData) -> Array:
     """Return each instance's given best cost, or else the lowest of a valid plan, [instances]; NaN without either."""
     best = dict.fromkeys(results.labels, np.nan)
@@ -273,6 +277,7 @@ def count_zero_best(results: ResultData) -> int:
     return int(np.sum(np.abs(best_known(results)) <= GAP_TOLERANCE))
 
 
+@computed_once
 def gap_unit(results: ResultData) -> GapUnit:
     """Return the unit of the gaps: percent, unless the best known objectives are too near zero to divide by.
 
@@ -292,8 +297,9 @@ def margin_over_trainings(results: ResultData, method: str, other: str) -> float
     return math.hypot(_training_margin(results, method), _training_margin(results, other))
 
 
+@computed_once
 def _summarize_method(results: ResultData, method: str, reference: str, scale: Scale | None) -> MethodSummary:
-    rows = [row for row in results.rows if row.method == method]
+    rows = results.rows_of(method)
     kind = results.kinds.get(method, kinds.HEURISTIC)
     valid = is_valid(results, method)
     method_gaps = gaps(results, method)

@@ -15,6 +15,7 @@ from allocenv.core.reporting.score import score_decimals
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, mean_gap, row_gaps, values_by_instance
 from allocenv.evaluation.tables.trainings import decisions_of
+from allocenv.utils.frozen import computed_once
 
 NO_VALUE = "–"
 TIME = "time (s)"
@@ -79,7 +80,7 @@ def objective_cell(summary: MethodSummary, results: ResultData) -> Cell:
 
     mean = results.objective_label.natural(summary.objective.mean)
     decimals = objective_decimals(results)
-    has_margin = summary.n_runs > 1 or not any(row.run > 0 for row in results.rows)
+    has_margin = summary.n_runs > 1 or not _has_several_runs(results)
     margin = format_margin(summary.objective.margin, decimals) if has_margin else ""
     return Cell("objective", format_number(mean, decimals), mean, margin)
 
@@ -96,7 +97,7 @@ def gap_cell(summary: MethodSummary, results: ResultData) -> Cell:
     if summary.legal or not results.best_known or summary.method in results.warnings:
         return Cell("gap to best", unit.text(summary.gap) if summary.valid else NO_VALUE, summary.gap)
 
-    legal_rows = [row for row in results.final().rows if row.method == summary.method and row.legal]
+    legal_rows = [row for row in results.final().rows_of(summary.method) if row.legal]
     text = unit.text(mean_gap(row_gaps(results, legal_rows))) if legal_rows else NO_VALUE
     return Cell("gap to best", text, math.nan, interval=f"({len(legal_rows)}/{summary.n_plans})")
 
@@ -195,6 +196,12 @@ def without_constant_columns(rows: Sequence[Sequence[Cell]]) -> list[list[Cell]]
     return [list(row) for row in zip(*columns, strict=True)]
 
 
+@computed_once
+def _has_several_runs(results: ResultData) -> bool:
+    return any(row.run > 0 for row in results.rows)
+
+
+@computed_once
 def objective_decimals(results: ResultData) -> int:
     """Return the number of decimals with which all objectives of a table are shown."""
     return decimals_for(row.objective for row in results.rows)
