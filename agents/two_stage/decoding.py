@@ -169,6 +169,10 @@ class TwoStageActor(Agent):
         self.problem = problem
         self.rng = rng
         self._scorer: LogitScorer | None = None
+        self._last_scored: tuple[Graph, Scores] | None = None
+
+    def __getstate__(self) -> dict[str, Any]:
+        return vars(self) | {"_last_scored": None}  # scores hold local functions
 
     def act(self, obs: Observations, state: Any, episode_start: Array | None, deterministic: bool) -> tuple[Array, Any]:
         slot_logits, placement_logits = self._logits(obs)
@@ -217,9 +221,9 @@ class TwoStageActor(Agent):
     def _score(self, obs: Observations) -> tuple[FloatArray, Callable[[IntArray, BoolArray], FloatArray]]:
         """Return the slots' logits, and a function that gives the placements' for the chosen slots and a mask."""
         if isinstance(self.network, GraphDecodable):
-            graph = cast(Graph, obs[GRAPH])
-            scores = self.network.score(graph, obs["slots"].shape[1], obs["placements"].shape[1])
-            return scores.slot_logits, lambda slots, mask: np.where(mask, scores.placement_logits(slots), FORBIDDEN)
+            scores = self._graph_scores(self.network, obs)
+            slot_logits = scores.slot_logits.copy()  # the caller masks them
+            return slot_logits, lambda slots, mask: np.where(mask, scores.placement_logits(slots), FORBIDDEN)
 
         obs = {**obs, **{key: np.ascontiguousarray(obs[key], np.float32) for key in FEATURE_KEYS}}
         # The scorer keeps the observation, so it needs a copy.
@@ -231,6 +235,19 @@ class TwoStageActor(Agent):
         return scorer.slot_logits(observation), lambda slots, mask: scorer.placement_logits(
             slots, obs["placements"], mask
         )
+
+    def _graph_scores(self, network: GraphDecodable, obs: Observations) -> Scores:
+        """Return the scores of the graph. Both steps of a decision share their graph, so the network runs once."""
+        graph = cast(Graph, obs[GRAPH])
+        if self._last_scored is not None and (obs["stage"] == PLACEMENT).all():
+            last_graph, last_scores = self._last_scored
+            if graph is last_graph or graph == last_graph:  # vector environments copy it
+                return last_scores
+
+        scores = network.score(graph, obs["slots"].shape[1], obs["placements"].shape[1])
+        has_second_step = obs["slots"].shape[1] > 1
+        self._last_scored = (graph, scores) if has_second_step else None
+        return scores
 
     def _pick(self, logits: FloatArray, deterministic: bool) -> Array:
         if deterministic:
