@@ -3,7 +3,7 @@
 Which placements are legal depends on the slot. Two Discrete steps can therefore be masked exactly; a pair cannot.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 import numpy as np
@@ -77,15 +77,21 @@ class TwoStepBatch:
         if choices.shape != (self.batch.n,):
             raise ValueError(f"Expected one choice per row, shape ({self.batch.n},), got {choices.shape}.")
 
-        slots = self.accepted_slots(choices)
-        placements = _within_range(choices, self._sizes.placements)
-        actions = np.stack([self.chosen, placements], axis=1)
-        outcome = self.batch.step_rows(actions, np.flatnonzero(self.stage == PLACEMENT))
-        self._observed_slot_mask = None
+        # In a small batch, each call of NumPy takes as long as the kernel. So a stage that no row is in is skipped.
+        is_placing = self.stage == PLACEMENT
+        (placing_rows,) = is_placing.nonzero()
+        actions = np.zeros((self.batch.n, 2), np.int32)
+        if len(placing_rows) > 0:
+            actions[:, 0] = self.chosen
+            actions[:, 1] = _within_range(choices, self._sizes.placements)
 
-        self.chosen = np.where(self.stage == SLOT, slots, NO_CHOICE).astype(np.int32)
-        self.stage = np.where(self.stage == SLOT, PLACEMENT, SLOT).astype(np.int32)
-        return outcome
+        if len(placing_rows) < self.batch.n:
+            self.chosen = self.accepted_slots(choices)
+        self.chosen[placing_rows] = NO_CHOICE
+        self.stage = SLOT + PLACEMENT - self.stage
+
+        self._observed_slot_mask = None
+        return self.batch.step_rows(actions, placing_rows)
 
     def accepted_slots(self, choices: Array) -> IntArray:
         """Return the choices [B] as slots, with NO_CHOICE for those that are out of range or off the shortlist."""
@@ -124,25 +130,33 @@ class TwoStepBatch:
         self.chosen[:] = saved["chosen"]
         self._observed_slot_mask = None
 
-    def _placement_features(self) -> FloatArray:
-        """Return the features of each placement of the chosen slots, [B, N * V, P]; zeros in rows without a slot."""
-        has_slot = self.chosen != NO_CHOICE
-        if not has_slot.any():
-            return np.zeros((self.batch.n, self._sizes.placements, self._sizes.placement_features), np.float32)
-
-        features = self.batch.placement_features(np.maximum(self.chosen, 0))
-        features[~has_slot] = 0.0
-        return features
-
     def _action_mask(self, slot_mask: BoolArray) -> BoolArray:
         mask = np.zeros((self.batch.n, n_choices(self._sizes)), np.bool_)
-        mask[:, : self._sizes.slots] = slot_mask & (self.stage == SLOT)[:, None]
+        if (placement_mask := self._of_chosen(self.batch.placement_mask)) is not None:
+            mask[:, : self._sizes.placements] = placement_mask
 
-        has_slot = self.chosen != NO_CHOICE
-        if has_slot.any():
-            placement_mask = self.batch.placement_mask(np.maximum(self.chosen, 0))
-            mask[:, : self._sizes.placements] |= placement_mask & has_slot[:, None]
+        is_choosing = self.stage == SLOT
+        np.copyto(mask[:, : self._sizes.slots], slot_mask, where=is_choosing[:, None])
         return mask
+
+    def _placement_features(self) -> FloatArray:
+        """Return the features of each placement of the chosen slots, [B, N * V, P]; zeros in rows without a slot."""
+        features = self._of_chosen(self.batch.placement_features)
+        if features is None:
+            return np.zeros((self.batch.n, self._sizes.placements, self._sizes.placement_features), np.float32)
+        return features
+
+    def _of_chosen(self, describe: Callable[[IntArray], Array]) -> Array | None:
+        """Return `describe(slots)` for the chosen slots, with zeros in the rows without one; None if no row has one."""
+        n_lacking = self.chosen.tolist().count(NO_CHOICE)  # on a few rows, ten times as fast as NumPy
+        if n_lacking == self.batch.n:
+            return None
+        if n_lacking == 0:
+            return describe(self.chosen)
+
+        values = describe(np.maximum(self.chosen, 0))
+        values[self.chosen == NO_CHOICE] = 0
+        return values
 
 
 def _within_range(choices: Array, n_options: int) -> IntArray:
