@@ -187,7 +187,8 @@ class Agent(ABC):
                 "`gym.make(ID, graph=True)`. If a function of yours passes its observation on, set "
                 "`function.graph = True`."
             )
-        validate_indices(self.name, {key: np.asarray(obs[key]) for key in INDEX_KEYS if key in obs})
+        indices = {key: np.asarray(obs[key]) for key in INDEX_KEYS if key in obs}
+        validate_indices(self.name, {key: array for key, array in indices.items() if array.dtype.kind != "i"})
         validate_finite(obs)
 
         batched_obs: ObsDict = {key: array for key, array in obs.items() if key != GRAPH}

@@ -37,8 +37,10 @@ def narrowed_mask(obs: Mapping[str, Array], action_masks: ArrayLike) -> Array:
 
 def obeys_mask(actions: Array, mask: Array) -> bool:
     """Return whether the mask [B, A] allows all actions [B]. Rows that allow nothing, at an episode's end, pass."""
-    is_allowed = (one_hot(actions, mask.shape[1]) * mask).any(axis=1)
-    return bool(np.all(is_allowed | ~mask.any(axis=1)))
+    return all(
+        (0 <= action < len(row) and row[int(action)]) or not row.any()
+        for action, row in zip(actions.ravel().tolist(), mask, strict=True)
+    )
 
 
 def one_hot(actions: Array, n_actions: int) -> Array:

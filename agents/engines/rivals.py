@@ -16,7 +16,6 @@ from allocenv.agents.training.run_dir import read_summary
 from allocenv.agents.training.shared_folder import find_shared_folder, setting_name
 from allocenv.agents.training.summary import ValidationSummary
 from allocenv.agents.training.validation import Validation, ValidationRank
-from allocenv.agents.training.validator import validated_policy
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.display.spelling import shortest_names
 
@@ -81,7 +80,7 @@ class Rivals:
         with one_thread(), preserve_rng_state():
             agent = TrainedAgent.from_run(folder)
             trainable = agent.build(self._choice.problem)
-            rank = ValidationRank.of(self._choice(validated_policy(trainable))) if len(self.configs) > 1 else None
+            rank = ValidationRank.of(self._choice(trainable.policy())) if len(self.configs) > 1 else None
 
         return TrainedRun(
             folder=folder,

@@ -6,6 +6,7 @@ form, so it also finds a hook that is added in the middle of a training.
 """
 
 from collections.abc import Callable
+from functools import cache
 from types import CodeType, FunctionType
 
 from torch import nn
@@ -83,6 +84,7 @@ def _is_same(value: object, original: object) -> bool:
     return all(_is_same(value.__globals__.get(name), original.__globals__[name]) for name in used_names)
 
 
+@cache
 def _instructions(code: CodeType) -> tuple[object, ...]:
     """Return what a function does. Code objects themselves also differ in their line numbers."""
     constants = [_instructions(value) if isinstance(value, CodeType) else value for value in code.co_consts]

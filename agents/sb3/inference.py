@@ -1,7 +1,7 @@
 """The forward pass of `SetExtractor` as a kernel, for the most likely actions.
 
-Shapes: B rows, S slots, N bins, L placements, W width; F, G, C and P features of a slot, a bin, the context
-and a placement.
+Shapes: B rows, S slots, N bins, L placements, A actions, W width; F, G, C and P features of a slot, a bin, the
+context and a placement.
 """
 
 from functools import cache, partial
@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 
 import numpy as np
 import torch
-from torch import nn
 
+from allocenv.agents.acting.agent import Agent, ObservationPolicy, Observations
 from allocenv.agents.acting.stop_rule import mask_unlikely_stop
 from allocenv.agents.nn.changes import is_unchanged
 from allocenv.agents.nn.definitions import SET_EXTRACTOR
@@ -19,11 +19,12 @@ from allocenv.agents.nn.live_features import refusing_non_finite
 from allocenv.agents.sb3.extractor import FORBIDDEN, SetExtractor
 from allocenv.core import BoolArray, FloatArray, IntArray, Observation, Sizes
 from allocenv.core.batch import Batch
-from allocenv.core.observation import validate_finite
-from allocenv.core.solving.compiled import Chooser, CompilablePolicy, LiveObservation
-from allocenv.core.solving.rollout import Policy
+from allocenv.core.observation import FEATURE_KEYS, validate_finite
+from allocenv.core.solving.compiled import Chooser, LiveObservation
 from allocenv.jit import by_address, direct, kernel
-from allocenv.wrappers.spaces import two_step_space
+from allocenv.wrappers.spaces import PLACEMENT, two_step_space
+
+SCORE_TOLERANCE = 1e-5  # relative; actions whose scores are closer than this are tied
 
 
 @by_address
@@ -46,17 +47,23 @@ class FrozenSetNetwork(NamedTuple):
     @classmethod
     def of(cls, extractor: SetExtractor, has_stop_rule: bool = False) -> "FrozenSetNetwork":
         """Return a copy of an extractor's current weights."""
-        arrays = [
-            *_matrices(extractor.of_slot),
-            *_matrices(extractor.of_bin),
-            *_matrices(extractor.of_all),
-            np.stack(_matrices(extractor.slot_score.first)),
-            _matrices(extractor.slot_score.last)[0].ravel(),
-            *_matrices(extractor.of_placement),
-            np.stack(_matrices(extractor.placement_score.first)),
-            _matrices(extractor.placement_score.last)[0].ravel(),
-        ]
-        return cls._make([*arrays, has_stop_rule])
+        slot_in, _, slot_out, _ = extractor.of_slot
+        bin_in, _, bin_out, _ = extractor.of_bin
+        summary_in, _, summary_out, _ = extractor.of_all
+        return cls(
+            slot_in=_matrix(slot_in),
+            slot_out=_matrix(slot_out),
+            bin_in=_matrix(bin_in),
+            bin_out=_matrix(bin_out),
+            summary_in=_matrix(summary_in),
+            summary_out=_matrix(summary_out),
+            slot_head=np.array([_matrix(layer) for layer in extractor.slot_score.first]),
+            slot_score=_matrix(extractor.slot_score.last).ravel(),
+            placement_in=_matrix(extractor.of_placement),
+            placement_head=np.array([_matrix(layer) for layer in extractor.placement_score.first]),
+            placement_score=_matrix(extractor.placement_score.last).ravel(),
+            has_stop_rule=has_stop_rule,
+        )
 
     @property
     def width(self) -> int:
@@ -71,44 +78,61 @@ class FrozenSetNetwork(NamedTuple):
 
     def chooser(self, live: LiveObservation) -> Chooser:
         """Bind the network to an observation."""
-        buffers = _Buffers.zeros(self, live.obs)
+        buffers = _Buffers.zeros(self, live.obs, live.placement_mask.shape[1])
         choose = partial(direct(_choose, self, buffers, live), self, buffers, live)
         return refusing_non_finite(choose, live)
 
+    def action_scores(self, obs: Observations) -> FloatArray:
+        """Return the score of each action in the present stage, [B, A]; FORBIDDEN for an illegal one.
 
-class FrozenSetPolicy:
-    """A `Batch` policy with the network's most likely actions. On a few rows, it is many times faster than torch."""
+        The kernel does not check that the network `fits`, nor that the shapes and the indices of `obs` agree.
+        """
+        mask = np.array(obs["action_mask"], np.bool_, order="C")
+        slots, bins, context, placements = (np.array(obs[key], np.float32, order="C") for key in FEATURE_KEYS)
+        slot_bin = np.array(obs["slot_bin"], np.int32, order="C")
+        observation = Observation(slots, bins, context, mask[:, : slots.shape[1]].copy(), slot_bin)
 
-    def __init__(self, network: FrozenSetNetwork) -> None:
+        is_placing = (obs["stage"][:, 0] == PLACEMENT) | (slots.shape[1] == 1)
+        chosen_slots = np.maximum(obs["chosen"][:, 0], 0).astype(np.int32)
+        buffers = _Buffers.zeros(self, observation, placements.shape[1])
+        scores = np.full(mask.shape, FORBIDDEN, np.float32)
+        _score_stages(self, buffers, observation, is_placing, chosen_slots, mask, placements, scores)
+        return scores
+
+
+class FrozenSetPolicy(ObservationPolicy):
+    """A `Batch` policy with an agent's most likely actions. It encodes a state once for both steps of a decision."""
+
+    def __init__(self, agent: Agent, network: FrozenSetNetwork) -> None:
+        super().__init__(agent)
         self.network = network
 
     def __call__(self, batch: Batch) -> IntArray:
         """Return the action (slot, placement) of each row, [B, 2]."""
         obs = batch.observe()
         validate_finite(obs._asdict())
-        buffers = _Buffers.zeros(self.network, obs)
-        actions = np.zeros((batch.n, 2), np.int32)
+        buffers = _Buffers.zeros(self.network, obs, batch.problem.sizes.placements)
 
-        _score_rows(self.network, buffers, obs)
+        _score_all_slots(self.network, buffers, obs)
         if self.network.has_stop_rule:
             mask_unlikely_stop(buffers.slot_scores, batch.problem)
-        slots = buffers.slot_scores.argmax(axis=1).astype(np.int32)
-        actions[:, 0] = slots
+        slots = first_highest(buffers.slot_scores)
 
         features = batch.placement_features(slots)
         validate_finite({"placements": features})
-        _choose_placements(self.network, buffers, batch.placement_mask(slots), features, actions)
-        return actions
+        _score_all_placements(self.network, buffers, slots, batch.placement_mask(slots), features)
+        return np.column_stack([slots, first_highest(buffers.placement_scores)])
 
     def compiled_network(self, sizes: Sizes) -> FrozenSetNetwork | None:
         """Return the network, for problems that play whole episodes with it."""
         return self.network if self.network.fits(sizes) else None
 
 
-def without_torch(policy: Policy, sizes: Sizes) -> Policy:
-    """Return a set policy as a kernel, which chooses the same actions up to rounding; any other policy unchanged."""
-    network = policy.compiled_network(sizes) if isinstance(policy, CompilablePolicy) else None
-    return FrozenSetPolicy(network) if isinstance(network, FrozenSetNetwork) else policy
+def first_highest(scores: FloatArray) -> IntArray:
+    """Return the best column of each row of scores [B, n], as [B]. Of tied columns, it is the first."""
+    columns = np.empty(len(scores), np.int32)
+    _first_highest_by_row(np.ascontiguousarray(scores, np.float32), columns)
+    return columns
 
 
 @by_address
@@ -117,52 +141,102 @@ class _Buffers(NamedTuple):
     bins: FloatArray  # [B, N, W]
     summaries: FloatArray  # [B, W]
     slot_scores: FloatArray  # [B, S]
+    placement_scores: FloatArray  # [B, L]
     pooled: FloatArray  # [4 W + C]
     vectors: tuple[FloatArray, ...]  # four of [W]  scratch space
 
     @classmethod
-    def zeros(cls, network: FrozenSetNetwork, obs: Observation) -> "_Buffers":
+    def zeros(cls, network: FrozenSetNetwork, obs: Observation, n_placements: int) -> "_Buffers":
         width = network.width
         return cls(
             slots=np.zeros((*obs.slots.shape[:2], width), np.float32),
             bins=np.zeros((*obs.bins.shape[:2], width), np.float32),
             summaries=np.zeros((len(obs.slots), width), np.float32),
             slot_scores=np.zeros(obs.slots.shape[:2], np.float32),
+            placement_scores=np.zeros((len(obs.slots), n_placements), np.float32),
             pooled=np.zeros(len(network.summary_in) - 1, np.float32),
             vectors=tuple(np.zeros((4, width), np.float32)),
         )
 
 
-def _matrices(module: nn.Module) -> list[FloatArray]:
-    """Return the linear layers within a module, in order."""
-    layers = [layer for layer in module.modules() if isinstance(layer, nn.Linear)]
-    return [
-        np.ascontiguousarray(np.vstack([layer.weight.detach().cpu().numpy().T, layer.bias.detach().cpu().numpy()]))
-        for layer in layers
-    ]
+def _matrix(layer: Any) -> FloatArray:
+    """Return a linear layer as [inputs + 1, outputs]. `predict` calls this in every step, as weights may change."""
+    weight = layer.weight.numpy(force=True)
+    matrix = np.empty((weight.shape[1] + 1, len(weight)), np.float32)
+    matrix[:-1] = weight.T
+    matrix[-1] = layer.bias.numpy(force=True)
+    return matrix
+
+
+@kernel
+def _first_highest(scores: FloatArray) -> int:
+    """Return the first index with the highest score. Equal actions get scores that differ by rounding."""
+    highest = scores[0]
+    for score in scores:
+        highest = max(highest, score)
+
+    threshold = highest - SCORE_TOLERANCE * max(abs(highest), 1.0)
+    for index in range(len(scores)):
+        if scores[index] >= threshold:
+            return index
+    return 0  # the scores are NaN
+
+
+@kernel
+def _first_highest_by_row(scores: FloatArray, columns: IntArray) -> None:
+    for row in range(len(scores)):
+        columns[row] = _first_highest(scores[row])
 
 
 @kernel
 def _choose(network: FrozenSetNetwork, buffers: _Buffers, live: LiveObservation) -> tuple[int, int]:
     _encode(network, buffers, live.obs, 0)
-    slot = _score_slots(network, buffers, live.obs, 0)
-    return slot, _best_placement(network, buffers, 0, slot, live.placement_mask[slot], live.placement_features[slot])
+    _score_slots(network, buffers, live.obs, 0)
+    slot = _first_highest(buffers.slot_scores[0])
+
+    _score_placements(network, buffers, 0, slot, live.placement_mask[slot], live.placement_features[slot])
+    return slot, _first_highest(buffers.placement_scores[0])
 
 
 @kernel
-def _score_rows(network: FrozenSetNetwork, buffers: _Buffers, obs: Observation) -> None:
+def _score_all_slots(network: FrozenSetNetwork, buffers: _Buffers, obs: Observation) -> None:
     for row in range(len(obs.slots)):
         _encode(network, buffers, obs, row)
         _score_slots(network, buffers, obs, row)
 
 
 @kernel
-def _choose_placements(
-    network: FrozenSetNetwork, buffers: _Buffers, masks: BoolArray, features: FloatArray, actions: IntArray
+def _score_all_placements(
+    network: FrozenSetNetwork, buffers: _Buffers, slots: IntArray, masks: BoolArray, features: FloatArray
 ) -> None:
-    """Complete the actions after `_score_rows`, given the masks [B, L] and features [B, L, P] of their slots."""
-    for row in range(len(actions)):
-        actions[row, 1] = _best_placement(network, buffers, row, int(actions[row, 0]), masks[row], features[row])
+    """After `_score_all_slots`, score the placements of slots [B], given their masks [B, L] and features [B, L, P]."""
+    for row in range(len(slots)):
+        _score_placements(network, buffers, row, int(slots[row]), masks[row], features[row])
+
+
+@kernel
+def _score_stages(
+    network: FrozenSetNetwork,
+    buffers: _Buffers,
+    obs: Observation,
+    is_placing: BoolArray,
+    slots: IntArray,
+    masks: BoolArray,
+    features: FloatArray,
+    scores: FloatArray,
+) -> None:
+    """Begin each row of `scores` [B, A] with those of its slots or, if it is placing, of its slot's placements."""
+    for row in range(len(scores)):
+        _encode(network, buffers, obs, row)
+        if is_placing[row]:
+            _score_placements(network, buffers, row, int(slots[row]), masks[row], features[row])
+            stage_scores = buffers.placement_scores[row]
+        else:
+            _score_slots(network, buffers, obs, row)
+            stage_scores = buffers.slot_scores[row]
+
+        for action in range(len(stage_scores)):
+            scores[row, action] = stage_scores[action]
 
 
 @kernel
@@ -214,18 +288,17 @@ def _embed_and_pool(
 
 
 @kernel
-def _score_slots(network: FrozenSetNetwork, buffers: _Buffers, obs: Observation, row: int) -> int:
-    """Write the row's `slot_scores`, and return the slot with the highest."""
+def _score_slots(network: FrozenSetNetwork, buffers: _Buffers, obs: Observation, row: int) -> None:
+    """Write the row's `slot_scores`."""
     slots = buffers.slots[row]
     if len(slots) == 1:
-        return 0
+        return
 
     summary = buffers.summaries[row]
     hidden, shared, term, _ = buffers.vectors
     linear(shared, summary, network.slot_head[2])
 
     scores = buffers.slot_scores[row]
-    best_slot = 0
     for slot in range(len(slots)):
         scores[slot] = FORBIDDEN
         if obs.slot_mask[row, slot]:
@@ -235,36 +308,30 @@ def _score_slots(network: FrozenSetNetwork, buffers: _Buffers, obs: Observation,
             linear(hidden, slots[slot], network.slot_head[0])
             linear(term, buffers.bins[row, bin_index, :n_bin_inputs], network.slot_head[1])
             scores[slot] = _score(hidden, term, shared, network.slot_score)
-            if scores[slot] > scores[best_slot]:
-                best_slot = slot
-    return best_slot
 
 
 @kernel
-def _best_placement(
+def _score_placements(
     network: FrozenSetNetwork, buffers: _Buffers, row: int, slot: int, mask: BoolArray, features: FloatArray
-) -> int:
+) -> None:
+    """Write the row's `placement_scores` for a slot."""
     slots = buffers.slots[row]
     summary = buffers.summaries[row]
     hidden, shared, term, embedding = buffers.vectors
-    n_variants = len(mask) // buffers.bins.shape[1]
+    n_variants = len(features) // buffers.bins.shape[1]
     n_slot_inputs = len(summary) if len(slots) > 1 else 0  # the summary already describes a single slot
     linear(term, slots[slot, :n_slot_inputs], network.placement_head[1])
     linear(shared, summary, network.placement_head[2])
 
-    best_placement = 0
-    best_score = -np.inf
-    for placement in range(len(mask)):
+    scores = buffers.placement_scores[row]
+    for placement in range(len(features)):
+        scores[placement] = FORBIDDEN
         if mask[placement]:
             linear(embedding, features[placement], network.placement_in)
             add(embedding, buffers.bins[row, placement // n_variants], ONE)
 
             linear(hidden, embedding, network.placement_head[0])
-            score = _score(hidden, term, shared, network.placement_score)
-            if score > best_score:
-                best_placement = placement
-                best_score = score
-    return best_placement
+            scores[placement] = _score(hidden, term, shared, network.placement_score)
 
 
 @kernel

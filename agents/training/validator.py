@@ -10,9 +10,7 @@ from allocenv.agents.base import Trainable, build_for_acting
 from allocenv.agents.config.train import N_EVALUATIONS
 from allocenv.agents.files.weights import Weights
 from allocenv.agents.nn.random_state import preserve_rng_state
-from allocenv.agents.sb3.inference import without_torch
 from allocenv.agents.training.validation import MeanMetrics, PolicyEvaluator, Validation
-from allocenv.core.solving.rollout import Policy
 from allocenv.problems.registry import registrations
 from allocenv.utils.processes.pickling import UnpicklableError
 from allocenv.utils.processes.workers import Workers
@@ -127,15 +125,10 @@ class _ValidationWork:
         return _timed_metrics(agent, self.evaluate_fn)[0]
 
 
-def validated_policy(agent: Trainable) -> Policy:
-    """Return the agent's policy in the form in which it is validated."""
-    return without_torch(agent.policy(), agent.problem.sizes)
-
-
 def _timed_metrics(agent: Trainable, evaluate_fn: PolicyEvaluator) -> tuple[MeanMetrics, float]:
     start_time = time.perf_counter()
     with preserve_rng_state():
-        metrics = evaluate_fn(validated_policy(agent))
+        metrics = evaluate_fn(agent.policy())
     if not isinstance(metrics, MeanMetrics):
         metrics = MeanMetrics(metrics, objectives=())
     return metrics, time.perf_counter() - start_time

@@ -7,7 +7,6 @@ import torch
 import allocenv
 from allocenv.agents.acting.stop_rule import mask_unlikely_stop
 from allocenv.agents.config import RunConfig
-from allocenv.agents.sb3.inference import without_torch
 from allocenv.core.batch import Batch
 from allocenv.problems.registry import make_problem
 from allocenv.wrappers.two_step import TwoStepBatch
@@ -60,7 +59,6 @@ def test_an_agent_waits_exactly_if_the_probability_of_that_is_high(tables):
 
         assert (agent.actor().predict(obs, deterministic=True)[0] == wait).tolist() == should_wait
         assert (agent.policy()(batch)[:, 0] == wait).tolist() == should_wait
-        assert (without_torch(agent.policy(), agent.problem.sizes)(batch)[:, 0] == wait).tolist() == should_wait
 
         n_waits += sum(should_wait)
         n_overruled += (probabilities.argmax(axis=1) == wait).sum() - sum(should_wait)
@@ -76,7 +74,7 @@ def test_a_q_network_takes_its_highest_value_also_when_it_is_compiled():
         expected, _ = agent.model.predict(obs, deterministic=True)
         should_wait = expected == agent.problem.noop_action[0]
 
-        slots = without_torch(agent.policy(), agent.problem.sizes)(batch)[:, 0]
+        slots = agent.policy()(batch)[:, 0]
         assert (slots == agent.problem.noop_action[0]).tolist() == should_wait.tolist()
         n_waits += should_wait.sum()
 

@@ -3,7 +3,6 @@
 import numpy as np
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.training.validator import validated_policy
 from allocenv.core.batch import Batch
 from allocenv.core.solving.rollout import rollout
 from tests.support.training import SMALL_PARAMS, untrained_agent
@@ -11,7 +10,7 @@ from tests.support.training import SMALL_PARAMS, untrained_agent
 
 def test_a_batch_drops_its_ended_episodes_only_if_that_changes_nothing(monkeypatch):
     agent = untrained_agent(RunConfig.load("budget", SMALL_PARAMS["budget"] | {"passes": 3.0}).for_acting())
-    policy = validated_policy(agent)
+    policy = agent.policy()
     instances = agent.problem.validation_instances(8)
 
     batch_sizes = []
