@@ -10,7 +10,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.config.search import SearchRange
 from allocenv.agents.files.step_unit import DECISIONS, StepUnit
 from allocenv.agents.files.weights import Weights
-from allocenv.agents.registry import agent_class
+from allocenv.agents.registry import AgentSettings, agent_class
 from allocenv.core import Problem
 from allocenv.core.solving.rollout import Policy
 from allocenv.utils.errors import UserError
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 EPISODES = "env"  # see `Trainable.state_dict`
 
 
-class Trainable(ABC):
+class Trainable(AgentSettings, ABC):
     """An agent that learns to act on a problem. Its constructor builds the networks and the environments.
 
     Args:
@@ -31,11 +31,6 @@ class Trainable(ABC):
         logger: the logger for TensorBoard metrics.
     """
 
-    #: The frozen dataclass for the [agent_params] config table. `Annotated[int, msgspec.Meta(ge=1)]` gives a field a
-    #: range; `allocenv.agents.config.bounds` has the common ones.
-    Params: ClassVar[type[Any]]
-    #: The [train] keys that have no effect on this agent. A config that sets one is rejected.
-    unused_settings: ClassVar[tuple[str, ...]] = ()
     #: Whether the agent computes its own rewards and features. It then refuses a variant that changes either.
     bypasses_environment: ClassVar[bool] = False
     #: Whether the agent shares out its own work through `open_pool`.
@@ -49,11 +44,6 @@ class Trainable(ABC):
         self.config = config
         self.problem = problem
         self.logger = logger
-
-    @classmethod
-    def default_settings(cls, agent_params: Any) -> dict[str, Any]:
-        """Return the [train] keys whose defaults, for an agent with these `Params`, are not those of `TrainConfig`."""
-        return {}
 
     @classmethod
     def config_for_problem(cls, config: RunConfig, given: Collection[str]) -> RunConfig:
@@ -80,14 +70,14 @@ class Trainable(ABC):
         """Return whether `total_steps` may change what is learned before them, as a schedule does."""
         return True
 
-    @classmethod  # noqa: B027 (most agents suit every problem)
+    @classmethod
     def validate_problem(cls, config: RunConfig, problem: Problem) -> None:
         """Raise UserError if the config's agent cannot act on the problem, as far as is known without building it."""
 
-    def validate_settings(self) -> None:  # noqa: B027 (most agents check everything in their constructor)
+    def validate_settings(self) -> None:
         """Raise ConfigError for settings that allow the agent to act, but not to train."""
 
-    def standardise_features(self) -> None:  # noqa: B027 (an agent may read only built-in features)
+    def standardise_features(self) -> None:
         """Measure a user's features, before the first iteration of a run. The statistics become part of `weights`."""
 
     @abstractmethod
@@ -167,7 +157,7 @@ class Trainable(ABC):
     def load_weights(self, weights: Weights) -> None:
         """Load tensors returned by `weights`, for inference or fine-tuning."""
 
-    def close(self) -> None:  # noqa: B027 (most agents hold nothing to release)
+    def close(self) -> None:
         """Release threads and files."""
 
 

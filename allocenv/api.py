@@ -109,9 +109,7 @@ def train(
             Nothing has been written then.
         KeyboardInterrupt: training was interrupted. The same call resumes it.
     """
-    from allocenv.agents.engines.planning import TrainOptions, plan_trainings
-    from allocenv.agents.engines.scheduler import run_trainings
-    from allocenv.evaluation.conclusion.judging import conclude
+    from allocenv.agents.engines.request import TrainOptions, read_request
 
     _validate_counts(steps=steps, seeds=seeds, processes=processes, widen=widen)
     if init is not None and not isinstance(init, str | os.PathLike):
@@ -140,7 +138,14 @@ def train(
         callback=callback,
     )
 
-    trainings = plan_trainings(config, options)
+    request = read_request(config, options)
+
+    # These import torch, for which a refusal need not wait.
+    from allocenv.agents.engines.planning import plan_trainings
+    from allocenv.agents.engines.scheduler import run_trainings
+    from allocenv.evaluation.conclusion.judging import conclude
+
+    trainings = plan_trainings(request)
     runs, error = run_trainings(trainings, engine_options, resume)
     if error is not None and not runs:
         raise error
@@ -555,7 +560,7 @@ def _agent_groups(agents: object) -> dict[str, list[Agent]]:
     if agents is None:
         return {}
 
-    from allocenv.evaluation.inputs.grouping import load_agent_groups  # imports torch
+    from allocenv.evaluation.inputs.grouping import load_agent_groups
 
     return load_agent_groups(all_runs(agents))
 

@@ -9,7 +9,7 @@ import pytest
 from matplotlib.figure import Figure
 
 from allocenv.agents.files.checkpoint import read_checkpoint
-from allocenv.agents.training.tensorboard import read_scalars
+from allocenv.agents.training.event_file import read_scalars
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.utils.code import provenance
 from allocenv.utils.errors import WriteError

@@ -10,7 +10,7 @@ import allocenv
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.commands import train_command
 from allocenv.agents.config.several import configs_named
-from allocenv.agents.training.tensorboard import read_scalars
+from allocenv.agents.training.event_file import read_scalars
 from allocenv.evaluation.suite.tasks import choose_tasks
 from allocenv.problems.storage.problem import Storage
 from tests.support.training import SHORT_TRAINING, SMALL_PARAMS

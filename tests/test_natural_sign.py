@@ -8,8 +8,8 @@ import pytest
 
 import allocenv
 from allocenv.agents.loading.export import export_run
+from allocenv.agents.training.event_file import read_scalars
 from allocenv.agents.training.run_dir import read_baselines, read_evaluations, read_setting
-from allocenv.agents.training.tensorboard import read_scalars
 from allocenv.core.reporting.rows import Row
 from allocenv.evaluation.files.result_files import read_results, write_results
 from allocenv.evaluation.results import Results

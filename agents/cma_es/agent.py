@@ -7,14 +7,12 @@ Shapes: P candidates; K rows of weights, F features and T terms, as in `policy.p
 
 import math
 from contextlib import ExitStack
-from dataclasses import dataclass
 from functools import cached_property
 from itertools import chain
-from typing import Annotated, Any
+from typing import Any
 
 import numpy as np
 import torch
-from msgspec import Meta
 from stable_baselines3.common.logger import Logger
 from torch import nn
 
@@ -22,10 +20,10 @@ from allocenv.agents.acting.agent import Agent
 from allocenv.agents.base import Trainable
 from allocenv.agents.cma_es.actor import LinearActor
 from allocenv.agents.cma_es.generation import GenerationJob, Outcomes, Round
+from allocenv.agents.cma_es.params import CmaEsParams, CmaEsSettings
 from allocenv.agents.cma_es.policy import CONTEXT, NO_LIMIT, LinearPolicy, Term, Terms
 from allocenv.agents.cma_es.strategy import EvolutionStrategy
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.config.bounds import Count
 from allocenv.agents.config.search import SearchRange
 from allocenv.agents.files.weights import Weights
 from allocenv.agents.nn.feature_inputs import FeatureColumns, FeatureInputs, attach_inputs
@@ -37,7 +35,6 @@ from allocenv.core.problem.graph_variants import observed_schema, why_no_graph
 from allocenv.utils.display.log import warn_once
 from allocenv.utils.processes.pool import WorkerPool, local_pool
 
-TOTAL_STEPS = 1_000_000
 N_SHOWN_TERMS = 10
 
 # By default, a candidate gets this many decisions, as far as the number of generations stays within these bounds.
@@ -62,40 +59,13 @@ FINAL_SHARE = 0.03  # of `total_steps`, to find that formula, and again to compa
 MAX_LENGTH_FACTOR = 10  # an episode that is so much longer than usual counts as endless
 
 
-@dataclass(frozen=True)
-class CmaEsParams:
-    """The hyperparameters of `cma_es`.
-
-    Args:
-        population_size: the number of candidates in a generation. No more cores than that are used.
-        decisions_per_candidate: each plays as many whole episodes as take about this long, and at least one. By
-            default, the number follows the length of the training.
-        step_size: the initial standard deviation of the weights, for standardised features.
-        min_step_size: a floor for it.
-        averaged_generations: the policy is a moving average of the distribution's means, with this time constant.
-        products: whether the features are also multiplied by those of the context and of a single item.
-    """
-
-    population_size: Annotated[int, Meta(ge=4, le=10_000)] = 16
-    decisions_per_candidate: Count | None = None
-    step_size: Annotated[float, Meta(gt=0, le=1e6)] = 1.0
-    min_step_size: Annotated[float, Meta(ge=0, le=1e6)] = 0.0
-    averaged_generations: Count = 10
-    products: bool = True
-
-
-class CmaEsAgent(Trainable):
+class CmaEsAgent(CmaEsSettings, Trainable):
     """A `LinearPolicy` that CMA-ES tunes. One iteration is one generation, and a step is a decision of any candidate.
 
     Sources: Hansen and Ostermeier, Evolutionary Computation 9(2), 2001; Szita and Lőrincz, Neural Computation 18(12),
     2006, for such a search over the weights of a linear policy.
     """
 
-    Params = CmaEsParams
-    unused_settings = (
-        *("n_envs", "learning_rate", "learning_rate_decay", "reward_scale"),
-        *("shards", "shard_timeout", "device", "num_threads", "env_threads"),
-    )
     uses_pool = True
 
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
@@ -118,10 +88,6 @@ class CmaEsAgent(Trainable):
         self.episode_length = 0.0  # the mean of the latest generation, unless that fell by more than MAX_SHORTENING
         self._last_metrics: dict[str, float] = {}
         self._resources = ExitStack()
-
-    @classmethod
-    def default_settings(cls, agent_params: Any) -> dict[str, Any]:
-        return {"total_steps": TOTAL_STEPS}
 
     @classmethod
     def default_search(cls) -> dict[str, SearchRange]:

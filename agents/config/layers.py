@@ -39,7 +39,7 @@ from allocenv.agents.config.resolving import (
     with_problem,
 )
 from allocenv.agents.config.tables import get_table, read_value
-from allocenv.agents.registry import agent_class
+from allocenv.agents.registry import agent_settings
 from allocenv.problems.registry import PROBLEMS, form_name, split_form, with_users_paths
 from allocenv.utils.code.provenance import is_command_line
 from allocenv.utils.display.spelling import did_you_mean
@@ -207,7 +207,7 @@ def _are_known(problem: str, agent: str) -> bool:
     """Return whether a problem and an agent exist. A user's classes are imported to find out."""
     try:
         PROBLEMS.find(split_form(problem)[0])
-        agent_class(agent)
+        agent_settings(agent)
     except UserError:
         return False
     return True

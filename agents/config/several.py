@@ -11,7 +11,7 @@ from allocenv.agents.config.overrides import is_overridden
 from allocenv.agents.config.resolving import DEFAULT_AGENT, split_agent
 from allocenv.agents.config.run import RunConfig
 from allocenv.agents.files.sources import find_agent_files
-from allocenv.agents.registry import agent_class
+from allocenv.agents.registry import agent_class, agent_settings
 from allocenv.problems.registry import PROBLEMS, built_in, split_form
 from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import UserError
@@ -54,7 +54,7 @@ def _takes_settings(name: str, settings: Mapping[str, Any]) -> bool:
         config = RunConfig.load(name, settings)
     except UserError:
         return False
-    return not any(is_overridden(f"train.{key}", settings) for key in agent_class(config.agent).unused_settings)
+    return not any(is_overridden(f"train.{key}", settings) for key in agent_settings(config.agent).unused_settings)
 
 
 def _suits_problem(name: str, settings: Mapping[str, Any]) -> bool:

@@ -23,7 +23,7 @@ _DEVICE_NAME = re.compile(r"auto|cpu|mps|cuda(:[0-9]{1,3})?")
 class TrainConfig:
     """Training length and resources. Step counts are totals over all environments.
 
-    An agent may have other defaults than these; see `Trainable.default_settings`.
+    An agent may have other defaults than these; see `AgentSettings.default_settings`.
 
     Args:
         total_steps: environment steps to train for.

@@ -18,10 +18,10 @@ from typing import Any, NamedTuple
 
 from safetensors import SafetensorError
 from safetensors.numpy import load, save
-from torch import Tensor
 
 from allocenv.agents.files import formats
 from allocenv.agents.files.serialization import decode, encode
+from allocenv.agents.files.weights import Weights
 from allocenv.core import Array, Sizes
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.compressed import zstd
@@ -208,9 +208,7 @@ def validate_header(
             raise CheckpointError(source, f"sizes.{name}", size, f"{expected_size}{version_advice(version)}")
 
 
-def validate_shapes(
-    folder: Path, weights: Mapping[str, Tensor], expected: Mapping[str, Tensor], version: str | None = None
-) -> None:
+def validate_shapes(folder: Path, weights: Weights, expected: Weights, version: str | None = None) -> None:
     """Raise CheckpointError if the weights of the checkpoint in the folder have other names or shapes than expected."""
     shapes = {name: tuple(tensor.shape) for name, tensor in weights.items()}
     expected_shapes = {name: tuple(tensor.shape) for name, tensor in expected.items()}

@@ -8,7 +8,6 @@ from collections.abc import Mapping
 from typing import Any
 
 import numpy as np
-import torch
 
 from allocenv.core import Array
 
@@ -29,6 +28,8 @@ def encode(value: object, arrays: dict[str, Array], path: str = "") -> Any:
     Raises:
         TypeError: the state holds an object of another type.
     """
+    import torch  # only here, since `compare` reads the headers of checkpoints
+
     if isinstance(value, torch.Tensor):
         arrays[path] = np.array(value.detach().cpu().numpy(), order="C")
         return {_TENSOR: path}
@@ -63,6 +64,8 @@ def decode(value: object, arrays: Mapping[str, Array]) -> Any:
         return value
 
     if _TENSOR in value:
+        import torch
+
         return torch.from_numpy(arrays[value[_TENSOR]])
     if _ARRAY in value:
         return arrays[value[_ARRAY]]

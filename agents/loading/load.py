@@ -4,10 +4,12 @@ Torch takes seconds to import, so only the functions that need it import it.
 """
 
 import os
+import sys
 from typing import TYPE_CHECKING, Any
 
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.files.sources import AgentFiles, find_agent_files, source_hint
+from allocenv.agents.loading.callables import FunctionAgent, PredictorAgent
 from allocenv.agents.loading.rules import StateAgent, is_episode_rule, load_method_class, load_rule, rule_problems
 from allocenv.core.solving.episode_rule import EpisodeRulePolicy
 from allocenv.utils.code.imports import import_object, is_import_path
@@ -55,26 +57,25 @@ def _load_files(files: AgentFiles) -> Agent:
 
 def _wrap_object(source: Any, name: str) -> Agent:
     """Return a user's model, policy, predictor, torch module or function as an agent."""
-    from stable_baselines3.common.base_class import BaseAlgorithm
-    from stable_baselines3.common.policies import BasePolicy
-    from torch import nn
-
-    from allocenv.agents.loading.callables import FunctionAgent, ModuleAgent, PredictorAgent
-    from allocenv.agents.sb3.model import SB3Model
-
     if isinstance(source, type):
         return load_method_class(source, name)
 
     # The order matters: an SB3 policy also has `predict` and is a torch module, and a module is callable.
     if isinstance(source, Agent):
         return source
-    if isinstance(source, BaseAlgorithm):
+    if _is_instance(source, "stable_baselines3.common.base_class", "BaseAlgorithm"):
+        from allocenv.agents.sb3.model import SB3Model
+
         return _acting_form(SB3Model.from_model(source, name))
-    if isinstance(source, BasePolicy):
+    if _is_instance(source, "stable_baselines3.common.policies", "BasePolicy"):
+        from allocenv.agents.sb3.model import SB3Model
+
         return _acting_form(SB3Model(source, policy_kwargs={}, name=name))
     if hasattr(source, "predict"):
         return PredictorAgent(source, name)
-    if isinstance(source, nn.Module):
+    if _is_instance(source, "torch.nn", "Module"):
+        from allocenv.agents.loading.modules import ModuleAgent
+
         return ModuleAgent(source, name)
     if is_episode_rule(source):
         return StateAgent(EpisodeRulePolicy(source, name), name)
@@ -82,6 +83,11 @@ def _wrap_object(source: Any, name: str) -> Agent:
         return FunctionAgent(source, name)
 
     raise UserError(f"{name}: expected an SB3 model, a torch module or a function, got {type(source).__name__}.")
+
+
+def _is_instance(source: object, module: str, class_name: str) -> bool:
+    """Return `isinstance` without importing the class. Before its module is imported, it can have no instances."""
+    return module in sys.modules and isinstance(source, getattr(sys.modules[module], class_name))
 
 
 def _acting_form(model: "SB3Model") -> Agent:

@@ -6,7 +6,7 @@ import sb3_contrib
 import stable_baselines3
 from stable_baselines3.common.base_class import BaseAlgorithm
 
-from allocenv.agents.sb3.params import algorithm_parameters, is_from_sb3
+from allocenv.agents.sb3.arguments import algorithm_parameters, is_from_sb3
 from allocenv.agents.sb3.ppo import LOSS_METHODS, PPO, MaskablePPO, PPOUpdate
 from allocenv.utils.code.imports import import_path, import_subclass
 from allocenv.utils.errors import UserError

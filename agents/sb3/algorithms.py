@@ -10,32 +10,31 @@ from stable_baselines3.common.on_policy_algorithm import OnPolicyAlgorithm
 
 from allocenv.agents.base import Trainable
 from allocenv.agents.sb3.algorithm_choice import validate_methods
+from allocenv.agents.sb3.arguments import make_params_class
 from allocenv.agents.sb3.off_policy import OffPolicyAgent
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
-from allocenv.agents.sb3.params import SetPPOParams, make_params_class
+from allocenv.agents.sb3.params import PPOSettings
 from allocenv.agents.sb3.ppo import LOSS_METHODS, PPO, MaskablePPO
 from allocenv.utils.code.imports import import_subclass
 from allocenv.utils.errors import UserError
 
 
-class PPOAgent(OnPolicyAgent):
+class PPOAgent(PPOSettings, OnPolicyAgent):
     """PPO. The algorithm ignores action masks, but its default policy reads them from the observation.
 
     Source: Schulman et al., "Proximal Policy Optimization Algorithms", 2017.
     """
 
     algorithm = PPO
-    Params = SetPPOParams
 
 
-class MaskablePPOAgent(OnPolicyAgent):
+class MaskablePPOAgent(PPOSettings, OnPolicyAgent):
     """PPO that masks illegal actions, whatever its policy.
 
     Source: Huang and Ontanon, "A Closer Look at Invalid Action Masking in Policy Gradient Algorithms", 2022.
     """
 
     algorithm = MaskablePPO
-    Params = SetPPOParams
 
 
 def agent_for(path: str) -> type[Trainable]:

@@ -1,10 +1,11 @@
 """Agents as solvers, so that they can join heuristics and search in evaluations and plans."""
 
+import sys
 from collections.abc import Sequence
+from contextlib import AbstractContextManager, nullcontext
 from typing import NamedTuple
 
 from allocenv.agents.acting.agent import Agent, ObservationPolicy
-from allocenv.agents.nn.threads import one_thread
 from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
 from allocenv.agents.two_stage.beam import MAX_WIDTH, BeamSolver
 from allocenv.core import Instance, Problem
@@ -33,7 +34,7 @@ def batch_solver(agent: Agent) -> BatchSolver:
     """Return a function that plays the episodes of `episode_solver` on many instances, side by side."""
 
     def solve(problem: Problem, instances: Sequence[Instance]) -> list[Solution]:
-        with one_thread():
+        with _one_thread():
             return solve_together(agent.policy(problem), agent.name, problem, instances)
 
     return solve
@@ -76,11 +77,21 @@ def planning_solver(agent: Agent, problem: Problem) -> Solver:
     return episode_solver(agent)
 
 
+def _one_thread() -> AbstractContextManager[None]:
+    """Run torch on one thread, if it is in use. A plain function need not wait for its import."""
+    if "torch" not in sys.modules:
+        return nullcontext()
+
+    from allocenv.agents.nn.threads import one_thread
+
+    return one_thread()
+
+
 class _EpisodeSolver(PolicySolver):
     """Runs torch on one thread. As it is still a `PolicySolver`, an evaluation need not replay a compiled episode."""
 
     def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
-        with one_thread():
+        with _one_thread():
             return super().__call__(problem, instance, options)
 
 
@@ -90,5 +101,5 @@ class _SingleThreaded(NamedTuple):
     solver: Solver
 
     def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
-        with one_thread():
+        with _one_thread():
             return self.solver(problem, instance, options)

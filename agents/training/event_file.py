@@ -1,27 +1,20 @@
-"""A TensorBoard writer that writes in the caller's thread.
+"""Finding, reading and removing the event files of TensorBoard. This module does not import torch."""
 
-TensorBoard's own writer has a background thread, where a full disk ends in a traceback that the caller cannot catch.
-"""
-
-import io
+import os
 import re
-import time
 from pathlib import Path
-from typing import Any
 
-from tensorboard.compat.proto.event_pb2 import Event, SessionLog
-from tensorboard.plugins.hparams.metadata import EXPERIMENT_TAG
-from tensorboard.summary.writer.record_writer import RecordWriter
-from torch.utils.tensorboard import FileWriter, SummaryWriter
+from tensorboard.backend.event_processing.event_accumulator import EventAccumulator, ScalarEvent
 
-from allocenv.utils.files.io import append, writing
+from allocenv.agents.training.validation import OBJECTIVE, SCORE
+from allocenv.utils.files.io import writing
 from allocenv.utils.files.ownership import own_entries, remove_if_empty
 
-FILE_VERSION = "brain.Event:2"
+EVALUATION_GROUPS = {SCORE: "eval", OBJECTIVE: "eval_objective"}
 
 # Other writers of event files add their host's name.
-_FILE_PREFIX = "events.out.tfevents."
-_FILE_NAME = re.compile(re.escape(_FILE_PREFIX) + r"[0-9]+\.[0-9]{9}")
+FILE_PREFIX = "events.out.tfevents."
+_FILE_NAME = re.compile(re.escape(FILE_PREFIX) + r"[0-9]+\.[0-9]{9}")
 
 
 def event_files(folder: Path) -> list[Path]:
@@ -31,7 +24,7 @@ def event_files(folder: Path) -> list[Path]:
 
 def start_times(folder: Path) -> list[float]:
     """Return when each of the folder's `event_files` was begun, in order, as seconds since the epoch."""
-    return sorted(float(file.name.removeprefix(_FILE_PREFIX)) for file in event_files(folder))
+    return sorted(float(file.name.removeprefix(FILE_PREFIX)) for file in event_files(folder))
 
 
 def remove_curves(folder: Path) -> None:
@@ -46,63 +39,29 @@ def remove_curves(folder: Path) -> None:
     remove_if_empty(folder)
 
 
-class EventWriter(SummaryWriter):
-    """A `SummaryWriter` whose `flush` and `close` raise WriteError. It creates no file until it has an event.
+def read_objectives(folder: Path, setting: str) -> list[ScalarEvent]:
+    """Return the points of the validation objective, in its natural sign."""
+    return read_scalars(folder, f"{EVALUATION_GROUPS[OBJECTIVE]}/{setting}/")
 
-    Args:
-        folder: the folder for the event file.
+
+def read_pauses(folder: Path) -> dict[float, float]:
+    """Return how long a run had been stopped, for each time at which it was resumed. Both are in seconds.
+
+    Each resumption begins a new event file, and the pause before it reaches back to the last point of any curve.
     """
+    starts = start_times(folder)
+    if len(starts) < 2:
+        return {}
 
-    def __init__(self, folder: Path) -> None:
-        self._event_file = _EventFile(folder)
-        super().__init__(str(folder))
-
-    def purge_from(self, step: int) -> None:
-        """Let TensorBoard drop the events of older files from this step on, once this file has an event."""
-        self._event_file.purge_from(step)
-
-    def _get_file_writer(self) -> FileWriter:
-        self.file_writer: Any = self._event_file
-        self.all_writers: Any = {self.log_dir: self._event_file}
-        return self._event_file
+    times = [*starts, *(event.wall_time for event in read_scalars(folder, ""))]
+    return {start: start - max(time for time in times if time < start) for start in starts[1:]}
 
 
-class _EventFile(FileWriter):
-    def __init__(self, folder: Path) -> None:
-        # The base constructor is not called, because it would start the thread. Files are read in the order of names.
-        seconds, nanoseconds = divmod(time.time_ns(), 10**9)
-        self.path = folder / f"{_FILE_PREFIX}{seconds}.{nanoseconds:09d}"
-        self._events: list[Event] = []
+def read_scalars(folder: Path, prefix: str) -> list[ScalarEvent]:
+    """Return the points of the curves whose tags begin like this, each with `step`, `wall_time` and `value`."""
+    if not folder.is_dir():
+        return []
 
-        self._header = [Event(wall_time=seconds, file_version=FILE_VERSION)]
-
-    def purge_from(self, step: int) -> None:
-        # TensorBoard's Python loader ignores the first start of a run, so there are two.
-        self._header += 2 * [Event(wall_time=time.time(), step=step, session_log={"status": SessionLog.START})]
-
-    def add_event(self, event: Event, step: int | None = None, walltime: float | None = None) -> None:
-        # This record would fix the columns of HParams to one run's. Without it, TensorBoard joins those of all runs.
-        if any(value.tag == EXPERIMENT_TAG for value in event.summary.value):
-            return
-
-        event.wall_time = time.time() if walltime is None else walltime
-        if step is not None:
-            event.step = int(step)
-        self._events.append(event)
-
-    def flush(self) -> None:
-        if not self._events:
-            return
-
-        buffer = io.BytesIO()
-        for event in [*self._header, *self._events]:
-            RecordWriter(buffer).write(event.SerializeToString())
-        self._events = []
-
-        with writing(self.path):
-            self.path.parent.mkdir(parents=True, exist_ok=True)
-            append(self.path, buffer.getvalue(), sync=False)
-        self._header = []
-
-    def close(self) -> None:
-        self.flush()
+    events = EventAccumulator(os.fspath(folder), size_guidance={"scalars": 0})  # 0: keep all points
+    events.Reload()
+    return [event for tag in events.Tags()["scalars"] if tag.startswith(prefix) for event in events.Scalars(tag)]

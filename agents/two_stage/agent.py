@@ -6,29 +6,27 @@ Source: Ding et al., "VMR2L", EuroSys 2025, section 4.
 import inspect
 import warnings
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import cached_property, partial
-from typing import Annotated, Any
+from typing import Any, TypeAlias
 
 import numpy as np
-from msgspec import Meta
 from stable_baselines3.common.logger import Logger
 from stable_baselines3.common.on_policy_algorithm import OnPolicyAlgorithm
 
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.base import is_due
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.config.bounds import Coefficient, Size, UnitInterval
 from allocenv.agents.config.resolving import tree_config
 from allocenv.agents.config.search import SearchRange
 from allocenv.agents.nn.feature_inputs import FeatureInputs, attach_inputs, inputs_of
 from allocenv.agents.nn.initialisation import build_orthogonal
 from allocenv.agents.nn.optimizers import find_optimizer
 from allocenv.agents.sb3.algorithm_choice import choose_algorithm
+from allocenv.agents.sb3.arguments import is_from_sb3
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
-from allocenv.agents.sb3.params import PPOParams, is_from_sb3
 from allocenv.agents.sb3.ppo import PPO
-from allocenv.agents.two_stage.base_network import Widths
+from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, Widths
 from allocenv.agents.two_stage.decoding import TwoStageActor, TwoStagePolicy
 from allocenv.agents.two_stage.episode_groups import (
     ArrayGroupBuffer,
@@ -38,10 +36,12 @@ from allocenv.agents.two_stage.episode_groups import (
     GroupVecEnv,
     collect_groups,
 )
+from allocenv.agents.two_stage.graph.base_network import BaseGraphNetwork
 from allocenv.agents.two_stage.graph.network import GraphNetwork
 from allocenv.agents.two_stage.graph.rollouts import GraphActorCritic, GraphBuffer, GraphVecEnv
-from allocenv.agents.two_stage.network import DEFAULT_N_QUERIES, TwoStageNetwork
-from allocenv.agents.two_stage.networks import TREE, Network, find_network, reads_graph
+from allocenv.agents.two_stage.network import TwoStageNetwork
+from allocenv.agents.two_stage.networks import TREE, find_network, reads_graph
+from allocenv.agents.two_stage.params import TwoStageParams, TwoStageSettings
 from allocenv.agents.two_stage.policy import StepInputs, TwoStageActorCritic, TwoStageBuffer
 from allocenv.agents.two_stage.recipe import SEARCH, with_fitting_groups, with_recipe
 from allocenv.checker.definition import check_definition
@@ -52,8 +52,10 @@ from allocenv.core.solving.rollout import Policy
 from allocenv.problems.registry import PROBLEMS, built_in, is_user_defined
 from allocenv.utils.code.imports import validate_arguments
 from allocenv.utils.display.log import warn_once
-from allocenv.utils.errors import FieldError, UserError
+from allocenv.utils.errors import UserError
 from allocenv.wrappers.sb3 import AllocVecEnv
+
+Network: TypeAlias = BaseTwoStageNetwork | BaseGraphNetwork
 
 #: The methods that the agent calls, by built-in network.
 _METHODS = {
@@ -66,66 +68,7 @@ _SETTINGS_FOR_ARRAYS = ("macro_credit", "sequence_length")
 MAX_DERIVED_PAIRS = 1_000
 
 
-@dataclass(frozen=True)
-class TwoStageParams(PPOParams):
-    """Network and PPO hyperparameters. The PPO ones use SB3's names. A user's problem has the defaults of `recipe.py`.
-
-    Args:
-        n_queries: the number of learned queries that summarise the bins.
-        network: `tree`, which reads the arrays that every problem has; `graph`, which reads the problem's graph;
-            `linear` or `linear_graph`, their controls without hidden layers; or a subclass of
-            `allocenv.BaseTwoStageNetwork` or `allocenv.BaseGraphNetwork` as `module:Class`. It is built with
-            `network_kwargs`, and with `width` and `n_queries` if it has such arguments.
-            For a problem of your own, the default is `graph`, unless that is too large or a setting needs `tree`.
-        optimizer_kwargs: further arguments of the optimiser, such as `weight_decay`.
-        ent_coef_decay: whether `ent_coef` falls linearly to zero over the training.
-        ortho_init: whether the linear layers start with orthogonal weights, unless the network initialises them.
-        output_gain: with `ortho_init`, the initial norm of the output layers. With Adam, a large one lets the logits
-            move fast at a low learning rate, where a high rate would saturate the hidden units.
-        group_size: how many of the `train.n_envs` environments play the same instance, as each other's baseline; see
-            `episode_groups.py`.
-        critic: whether to learn a value function. Without one, `group_size` must be above 1 and `n_steps` should cover
-            a whole episode. `gae_lambda` is then 1 and `vf_coef` is 0, whatever the config says.
-        macro_credit: whether to share a reward among the moves that led to it; see `TwoStageBuffer`.
-        sequence_length: how many consecutive steps stay together in PPO's minibatches. If an action changes only a few
-            bins, longer sequences are much faster to learn from; see `grouping.py`.
-        sampling_temperature: the softmax temperature at which the trained agent samples episodes to keep the best.
-        ppo_variants: changes to this config, such as `{ params.n_pms = 9, agent_params.gamma = 0.8 }`. The same network
-            also learns by PPO with each of them, one rollout at a time. Step counts, curves and validation cover only
-            the config itself, whose learning rate decay they follow.
-        ppo_variants_start: the fraction of PPO's steps that is spent on the problem alone, before the variants join.
-        ppo_variants_every: the steps on the problem between two turns of the variants; at least one rollout.
-    """
-
-    gamma: UnitInterval = 1.0  # episodes are short and their return is the objective
-    vf_coef: Coefficient = 0.2
-    n_queries: Size = DEFAULT_N_QUERIES
-    network: str = TREE
-    network_kwargs: dict[str, Any] = field(default_factory=dict)
-    optimizer_kwargs: dict[str, Any] = field(default_factory=dict)
-    ent_coef_decay: bool = False
-    ortho_init: bool = True
-    output_gain: Coefficient = 1.0
-    group_size: Size = 1
-    critic: bool = True
-    macro_credit: bool = False
-    sequence_length: Size = 1
-    sampling_temperature: Annotated[float, Meta(gt=0)] = 1.0
-    ppo_variants: tuple[dict[str, Any], ...] = ()
-    ppo_variants_start: UnitInterval = 0.0
-    ppo_variants_every: Annotated[int, Meta(ge=1)] = 1
-
-    def __post_init__(self) -> None:
-        if self.critic:
-            return
-        if self.group_size == 1:
-            raise FieldError("group_size", "at least 2 without a critic: an episode needs a baseline")
-
-        object.__setattr__(self, "gae_lambda", 1.0)
-        object.__setattr__(self, "vf_coef", 0.0)
-
-
-class TwoStageAgent(OnPolicyAgent):
+class TwoStageAgent(TwoStageSettings, OnPolicyAgent):
     """An agent that chooses a slot, then a placement for it. One network handles instances of any size.
 
     A subclass, named as `agent = "module:Class"`, trains with this agent's configs. It may set `algorithm`, or override
@@ -135,7 +78,6 @@ class TwoStageAgent(OnPolicyAgent):
     """
 
     algorithm = PPO
-    Params = TwoStageParams
     two_step = False  # this agent's policy makes both choices in one step
 
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger, network: Network | None = None) -> None:
@@ -283,7 +225,7 @@ class TwoStageAgent(OnPolicyAgent):
         optimizer = find_optimizer(params.optimizer)
         optimizer = optimizer._replace(arguments={**optimizer.arguments, **params.optimizer_kwargs})
         try:
-            validate_arguments(optimizer.optimizer_class, [], lr=optimizer.learning_rate, **optimizer.arguments)
+            validate_arguments(optimizer.optimizer_class, [], lr=self.config.train.learning_rate, **optimizer.arguments)
         except UserError as error:
             expected = f"arguments of {params.optimizer}, or {{}} for none ({error})"
             raise self._config_error("optimizer_kwargs", expected) from error

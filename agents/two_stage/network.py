@@ -19,8 +19,8 @@ from torch import Tensor, nn
 
 from allocenv.agents.nn.layers import DEFAULT_WIDTH
 from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, Widths
+from allocenv.agents.two_stage.params import DEFAULT_N_QUERIES
 
-DEFAULT_N_QUERIES = 4
 CLIP = 8.0  # the largest attention score within a tree, so that `exp` cannot overflow
 PADDING_SCORE = -1e9
 

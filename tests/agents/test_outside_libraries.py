@@ -10,7 +10,8 @@ from stable_baselines3.common.callbacks import EvalCallback
 
 import allocenv
 from allocenv.agents.loading import onnx_file
-from allocenv.agents.training.tensorboard import TENSORBOARD_URL, read_scalars
+from allocenv.agents.training.event_file import read_scalars
+from allocenv.agents.training.tensorboard import TENSORBOARD_URL
 from tests.support.paths import DOCS
 from tests.support.training import SHORT_TRAINING, SMALL_PARAMS
 

@@ -11,7 +11,8 @@ import pytest
 
 import allocenv
 from allocenv.agents.cma_es.agent import CmaEsAgent
-from allocenv.agents.training.tensorboard import BEST_OBJECTIVE_TAG, BEST_SCORE_TAG, read_scalars
+from allocenv.agents.training.event_file import read_scalars
+from allocenv.agents.training.tensorboard import BEST_OBJECTIVE_TAG, BEST_SCORE_TAG
 from allocenv.core.instances.instance_sets import TEST
 from allocenv.evaluation.inputs.train_results import runs_apart
 from allocenv.utils.hashing import fingerprint

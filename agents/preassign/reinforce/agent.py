@@ -13,65 +13,29 @@ drops the members that it can spare.
 Shapes: B episodes or rounds, P terms of the price.
 """
 
-from dataclasses import dataclass
-from typing import Annotated, Any, TypeAlias
+from typing import Any
 
 import numpy as np
 import torch
-from msgspec import Meta
 from stable_baselines3.common.logger import Logger
 
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.config.bounds import Coefficient, Size, Threshold
 from allocenv.agents.preassign.base import PreassignAgent
 from allocenv.agents.preassign.observation import NO_TASK, Dispatches, RawObservation
 from allocenv.agents.preassign.reinforce.choices import GREEDY
 from allocenv.agents.preassign.reinforce.learner import Learner
 from allocenv.agents.preassign.reinforce.network import N_STAGES, ReinforceNetwork
+from allocenv.agents.preassign.reinforce.params import ReinforceSettings
 from allocenv.agents.preassign.reinforce.waiting import N_PRICE_TERMS, perturbation_basis, price_step
 from allocenv.core import Array, LongArray, Problem
 from allocenv.wrappers.conversion import as_dict
 
 FINAL_NOISE_SHARE = 0.2  # of `price_noise`, at the end of a run whose learning rate decays
 
-#: A number of attempts that are each other's baseline.
-GroupSize: TypeAlias = Annotated[int, Meta(ge=2, le=10_000)]
 
-
-@dataclass(frozen=True)
-class ReinforceParams:
-    """Hyperparameters. Training steps are counted in episodes.
-
-    Args:
-        width: the number of units per hidden layer.
-        updates: the number of gradient steps after each batch of episodes.
-        batch_rounds: the number of rounds in a gradient step.
-        assignments: how often each of these rounds is pre-assigned.
-        draws: how often the teams are drawn on each pre-assignment.
-        assign_rate_factor: the learning rate of stage one, relative to `train.learning_rate`.
-        entropy: the entropy coefficient.
-        price_noise: how much the price of waiting is perturbed, in mean task values. It also sets the size of the
-            price's steps, so it decays with the learning rate. With 0 the price stays 0, and every profitable team
-            leaves at once, as in the paper.
-        tries: the number of attempts at each round during evaluation; the best is used.
-    """
-
-    width: Size = 32
-    updates: Size = 40
-    batch_rounds: Size = 32
-    assignments: GroupSize = 4
-    draws: GroupSize = 2
-    assign_rate_factor: Threshold = 0.3
-    entropy: Coefficient = 0.01
-    price_noise: Coefficient = 0.16
-    tries: Size = 1
-
-
-class ReinforceAgent(PreassignAgent):
+class ReinforceAgent(ReinforceSettings, PreassignAgent):
     """The pre-assign agent whose price of waiting learns from whole episodes, and its stages from their rounds."""
 
-    Params = ReinforceParams
-    unused_settings = ("reward_scale", "device", "env_threads")
     network_class = ReinforceNetwork
     network: ReinforceNetwork
 

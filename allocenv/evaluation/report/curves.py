@@ -12,6 +12,7 @@ from allocenv.agents.config.code import Code, experiment_keys
 from allocenv.agents.files import formats
 from allocenv.agents.files.labels import group_names
 from allocenv.agents.files.runs import RESULTS_FILE, group_seeds
+from allocenv.agents.training.event_file import read_objectives, read_pauses
 from allocenv.agents.training.run_dir import (
     last_weights,
     read_baselines,
@@ -22,7 +23,6 @@ from allocenv.agents.training.run_dir import (
     recorded_code,
 )
 from allocenv.agents.training.summary import ValidationSummary, describe_earlier_checkpoints
-from allocenv.agents.training.tensorboard import read_objectives, read_pauses
 from allocenv.agents.training.validation import INVALID, OBJECTIVE
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.core.reporting.statistics import mean_interval
@@ -77,7 +77,7 @@ def read_training(folder: Path) -> StoredRun:
     Raises:
         InputError: the folder holds no evaluations.
     """
-    config = RunConfig.of_run(folder)
+    config = RunConfig.for_display(folder)
     setting = read_setting(folder)
     summary = read_summary(folder)
     if setting is None or summary is None:

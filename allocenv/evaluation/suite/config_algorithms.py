@@ -18,8 +18,8 @@ from allocenv.agents.config.stored_code import read_config_file
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.registry import agent_class, base_agent
 from allocenv.agents.training import loop
-from allocenv.agents.two_stage.agent import TwoStageParams
 from allocenv.agents.two_stage.networks import reads_graph
+from allocenv.agents.two_stage.params import TwoStageParams
 from allocenv.evaluation.suite.algorithms import Algorithm, TrainingOutcome
 from allocenv.evaluation.suite.task import Task
 from allocenv.evaluation.suite.training_task import TrainingRun

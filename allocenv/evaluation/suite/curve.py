@@ -8,7 +8,8 @@ from pathlib import Path
 
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.nn.random_state import preserve_rng_state
-from allocenv.agents.training.event_file import EventWriter, remove_curves
+from allocenv.agents.training.event_file import remove_curves
+from allocenv.agents.training.event_writer import EventWriter
 from allocenv.evaluation.suite.exam import Exam
 from allocenv.evaluation.suite.meter import Meter
 from allocenv.evaluation.suite.task import SYNTHETIC, Task

@@ -6,8 +6,8 @@ import pytest
 
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig
 from allocenv.agents.config.catalog import find_config
-from allocenv.agents.nn.optimizers import ADAM_LEARNING_RATE
 from allocenv.agents.registry import agent_class
+from allocenv.agents.sb3.params import ADAM_LEARNING_RATE
 
 DQN = "stable_baselines3:DQN"
 

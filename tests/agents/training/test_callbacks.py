@@ -10,7 +10,7 @@ from stable_baselines3.common.logger import CSVOutputFormat, KVWriter, Logger
 import allocenv
 from allocenv.agents.config import RunConfig
 from allocenv.agents.training.baselines import BaselineResults
-from allocenv.agents.training.tensorboard import read_scalars
+from allocenv.agents.training.event_file import read_scalars
 from allocenv.core.reporting.score import Scale
 from tests.support.training import SHORT_TRAINING, SMALL_PARAMS, assert_same_weights
 

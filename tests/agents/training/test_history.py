@@ -7,9 +7,9 @@ import numpy as np
 import pytest
 
 import allocenv
+from allocenv.agents.training.event_file import read_scalars
 from allocenv.agents.training.history import ValidationHistory
 from allocenv.agents.training.loop import QUIET, Hooks, Scoring, train
-from allocenv.agents.training.tensorboard import read_scalars
 from allocenv.agents.training.validation import MeanMetrics
 
 DIFFICULTY = 100.0 * np.arange(10)  # it hides every difference from a test that is not paired

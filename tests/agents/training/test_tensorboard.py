@@ -12,8 +12,9 @@ from tensorboard.summary.writer import event_file_writer
 
 from allocenv.agents.sb3.algorithms import PPOAgent
 from allocenv.agents.training.baselines import BaselineResults
+from allocenv.agents.training.event_file import read_scalars
 from allocenv.agents.training.loop import QUIET, Hooks, Scoring, train
-from allocenv.agents.training.tensorboard import PICTURE_TAG, TensorBoardWriter, read_scalars
+from allocenv.agents.training.tensorboard import PICTURE_TAG, TensorBoardWriter
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 
 OBJECTIVE_TAG = "eval_objective/vm/fragment rate, lower is better"

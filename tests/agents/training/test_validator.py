@@ -9,8 +9,8 @@ import torch
 
 from allocenv.agents.files.checkpoint import read_checkpoint
 from allocenv.agents.training import validator
+from allocenv.agents.training.event_file import read_scalars
 from allocenv.agents.training.loop import QUIET, Hooks, Scoring, train
-from allocenv.agents.training.tensorboard import read_scalars
 from allocenv.agents.training.validation import Validation
 from allocenv.agents.two_stage.agent import TwoStageAgent
 from tests.support.training import assert_same_weights, make_evaluator

@@ -7,7 +7,7 @@ from dataclasses import fields, replace
 import numpy as np
 import pytest
 
-from allocenv.agents.two_stage.agent import TwoStageParams
+from allocenv.agents.two_stage.params import TwoStageParams
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.scoring.results import BenchmarkResults
 from allocenv.evaluation.suite.scoring.tables import STALE, markdown_results

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.agents.training.tensorboard import read_scalars
+from allocenv.agents.training.event_file import read_scalars
 from allocenv.evaluation.suite import curve, tasks
 from tests.support.benchmark_entries import FixedChoice, play
 
