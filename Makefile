@@ -127,7 +127,8 @@ constraints:  ## pin what pyproject.toml asks for, on every supported Python; ne
 	uv pip compile --quiet --universal --python-version 3.10 --extra dev --extra docs --extra serve --extra trl --extra smollm --no-annotate \
 		--custom-compile-command 'make constraints' --output-file constraints.txt pyproject.toml
 
-bench: setup  ## speeds of environments and searches, by pytest-benchmark, on an idle machine
+bench: setup  ## time every interface into docs/results/speed.md, then environments and searches by pytest-benchmark
+	$(BIN)/python -m benchmarks.speed.table
 	$(BIN)/python -m pytest -q -o python_files='bench_*.py' benchmarks
 
 readme: setup  ## write the stored tables again, each by the command below it (ten minutes, idle machine, $$ALLOCENV_DATA)
