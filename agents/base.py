@@ -143,6 +143,7 @@ class Trainable(AgentSettings, ABC):
 
         The entry `weights` must be the result of `weights()`. Running episodes belong in entries called `EPISODES`, at
         any depth. Those are None on loading if the environment has changed, and the agent then plays new episodes.
+        The state may share memory with the agent.
         """
 
     @abstractmethod

@@ -20,7 +20,7 @@ from safetensors import SafetensorError
 from safetensors.numpy import load, save
 
 from allocenv.agents.files import formats
-from allocenv.agents.files.serialization import decode, encode
+from allocenv.agents.files.serialization import decode, encode, safetensors_parts
 from allocenv.agents.files.weights import Weights
 from allocenv.core import Array, Sizes
 from allocenv.utils.errors import InputError
@@ -127,7 +127,9 @@ def _write_files(folder: Path, header: CheckpointHeader, tree: dict[str, Any], a
     folder.mkdir(parents=True)
     append(folder / ARRAYS_FILE, save(weights))
     if other_arrays:
-        append(folder / RESUME_FILE, zstd().compress(save(other_arrays), COMPRESSION_LEVEL))
+        compressor = zstd().ZstdCompressor(COMPRESSION_LEVEL)
+        compressed = b"".join(map(compressor.compress, safetensors_parts(other_arrays)))
+        append(folder / RESUME_FILE, compressed + compressor.flush())
 
     contents = {
         **header._asdict(),

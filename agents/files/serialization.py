@@ -4,10 +4,13 @@ A state is a tree of dictionaries, lists and tuples with numbers, strings, array
 cannot express is written as an object with a single key that starts with `$`.
 """
 
-from collections.abc import Mapping
+import json
+from collections.abc import Iterator, Mapping
+from functools import cache
 from typing import Any
 
 import numpy as np
+from safetensors.numpy import save
 
 from allocenv.core import Array
 
@@ -74,3 +77,30 @@ def decode(value: object, arrays: Mapping[str, Array]) -> Any:
 
     pairs = value.get(_ITEMS, value.items())
     return {key: decode(entry, arrays) for key, entry in pairs}
+
+
+def safetensors_parts(arrays: Mapping[str, Array]) -> Iterator[bytes | memoryview]:
+    """Yield a safetensors file in parts, which share the memory of the arrays.
+
+    The library's `save` makes two copies of everything, and the simulators of a run can hold hundreds of megabytes.
+
+    Source: the section "Format" of https://github.com/huggingface/safetensors.
+    """
+    header = {}
+    end = 0
+    for name, array in arrays.items():
+        start, end = end, end + array.nbytes
+        header[name] = {"dtype": _dtype_code(array.dtype), "shape": array.shape, "data_offsets": [start, end]}
+
+    header_bytes = json.dumps(header).encode()
+    yield len(header_bytes).to_bytes(8, "little") + header_bytes
+    for array in arrays.values():
+        yield np.ascontiguousarray(array, array.dtype.newbyteorder("<")).reshape(-1).view(np.uint8).data
+
+
+@cache
+def _dtype_code(dtype: np.dtype[Any]) -> str:
+    """Return the library's name for a type, such as F32. It raises an error for one that it could not read."""
+    file = save({"array": np.empty(0, dtype)})
+    code: str = json.loads(file[8:])["array"]["dtype"]
+    return code

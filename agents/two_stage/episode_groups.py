@@ -74,9 +74,9 @@ class GroupVecEnv(AllocVecEnv):
 
         return self.observe()
 
-    def state_dict(self) -> dict[str, Any]:
+    def state_dict(self, copy: bool = True) -> dict[str, Any]:
         centring = {"tally": asdict(self.tally), "centres_rewards": self.centres_rewards}
-        return super().state_dict() | {"is_running": self.is_running.copy()} | centring
+        return super().state_dict(copy) | {"is_running": self.is_running.copy()} | centring
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
         self.is_running[:] = saved["is_running"]

@@ -280,9 +280,14 @@ class Batch(Generic[ProblemT]):
         """Return the current objective of each row, [B]."""
         return np.array([self.problem.cost(self.state, row) for row in range(self.n)])
 
-    def state_dict(self) -> dict[str, Any]:
-        """Return a copy of everything needed to resume: the state arrays and the generator states."""
-        return {"state": copy_arrays(self.state), "rngs": [rng.bit_generator.state for rng in self.rngs]}
+    def state_dict(self, copy: bool = True) -> dict[str, Any]:
+        """Return everything needed to resume: the state arrays and the generator states.
+
+        Args:
+            copy: if False, the arrays are the batch's own, which its next step changes.
+        """
+        arrays = copy_arrays(self.state) if copy else dict(named_arrays(self.state))
+        return {"state": arrays, "rngs": [rng.bit_generator.state for rng in self.rngs]}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
         """Resume exactly where `state_dict` was taken.

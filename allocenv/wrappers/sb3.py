@@ -183,10 +183,10 @@ class AllocVecEnv(VecEnv):
     def close(self) -> None:
         self.batch.close()
 
-    def state_dict(self) -> dict[str, Any]:
-        """Return a copy of the full state, for resuming later."""
+    def state_dict(self, copy: bool = True) -> dict[str, Any]:
+        """Return the full state, for resuming later. Without `copy`, it shares the arrays of the batch."""
         return {
-            "batch": self.batch.state_dict(),
+            "batch": self.batch.state_dict(copy),
             "returns": self._episode_returns.copy(),
             "lengths": self._episode_lengths.copy(),
         }
@@ -252,8 +252,8 @@ class TwoStepVecEnv(AllocVecEnv):
         masks: BoolArray = self._obs["action_mask"].view(np.bool_)
         return masks
 
-    def state_dict(self) -> dict[str, Any]:
-        return super().state_dict() | {"stage": self.two_step.stage.copy(), "chosen": self.two_step.chosen.copy()}
+    def state_dict(self, copy: bool = True) -> dict[str, Any]:
+        return super().state_dict(copy) | {"stage": self.two_step.stage.copy(), "chosen": self.two_step.chosen.copy()}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
         self.two_step.stage[:] = saved["stage"]
