@@ -185,7 +185,7 @@ class Batch(Generic[ProblemT]):
             return self.step(actions)
 
         for array in self.outcome:
-            array[:] = 0
+            array.fill(0)
         if len(rows) == 0:
             return self.outcome
 

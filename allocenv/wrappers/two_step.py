@@ -135,8 +135,11 @@ class TwoStepBatch:
         if (placement_mask := self._of_chosen(self.batch.placement_mask)) is not None:
             mask[:, : self._sizes.placements] = placement_mask
 
-        is_choosing = self.stage == SLOT
-        np.copyto(mask[:, : self._sizes.slots], slot_mask, where=is_choosing[:, None])
+        n_choosing = self.stage.tolist().count(SLOT)
+        if n_choosing == self.batch.n:
+            mask[:, : self._sizes.slots] = slot_mask
+        elif n_choosing > 0:
+            mask[:, : self._sizes.slots] |= slot_mask & (self.stage == SLOT)[:, None]
         return mask
 
     def _placement_features(self) -> FloatArray:
@@ -161,5 +164,5 @@ class TwoStepBatch:
 
 def _within_range(choices: Array, n_options: int) -> IntArray:
     """Return the choices, with NO_CHOICE in place of those outside `range(n_options)`."""
-    in_range = (choices >= 0) & (choices < n_options)
-    return np.where(in_range, choices, NO_CHOICE).astype(np.int32)
+    # For up to a few dozen rows, this is faster than four calls of NumPy.
+    return np.array([choice if 0 <= choice < n_options else NO_CHOICE for choice in choices.tolist()], np.int32)

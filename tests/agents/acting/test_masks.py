@@ -8,6 +8,7 @@ from torch import nn
 import allocenv
 from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.loading.rules import rule_problems
+from allocenv.wrappers.spaces import SLOT
 
 SMALL = {"n_pms": 6, "max_moves": 4}
 UNTRAINED = ["ppo", "stable_baselines3:DQN"]
@@ -68,6 +69,8 @@ def test_the_probabilities_lie_within_the_mask_and_peak_at_the_action(agent_and_
         mask = obs["action_mask"].astype(bool)
         if mask.sum() > 1:
             mask[agent.predict(obs)[0]] = False
+        if obs["stage"] == SLOT and env.problem.min_stop_probability > 0 and mask.sum() > 1:
+            mask[env.problem.noop_action[0]] = False  # the stop rule may overrule a peak there
 
         probabilities = agent.action_probabilities(obs, mask)
         assert probabilities.sum() == pytest.approx(1)
