@@ -18,10 +18,10 @@ from typing import Any, NamedTuple
 
 from safetensors import SafetensorError
 from safetensors.numpy import load, save
-from torch import Tensor
 
 from allocenv.agents.files import formats
-from allocenv.agents.files.serialization import decode, encode
+from allocenv.agents.files.serialization import decode, encode, safetensors_parts
+from allocenv.agents.files.weights import Weights
 from allocenv.core import Array, Sizes
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.compressed import zstd
@@ -127,7 +127,9 @@ def _write_files(folder: Path, header: CheckpointHeader, tree: dict[str, Any], a
     folder.mkdir(parents=True)
     append(folder / ARRAYS_FILE, save(weights))
     if other_arrays:
-        append(folder / RESUME_FILE, zstd().compress(save(other_arrays), COMPRESSION_LEVEL))
+        compressor = zstd().ZstdCompressor(COMPRESSION_LEVEL)
+        compressed = b"".join(map(compressor.compress, safetensors_parts(other_arrays)))
+        append(folder / RESUME_FILE, compressed + compressor.flush())
 
     contents = {
         **header._asdict(),
@@ -208,9 +210,7 @@ def validate_header(
             raise CheckpointError(source, f"sizes.{name}", size, f"{expected_size}{version_advice(version)}")
 
 
-def validate_shapes(
-    folder: Path, weights: Mapping[str, Tensor], expected: Mapping[str, Tensor], version: str | None = None
-) -> None:
+def validate_shapes(folder: Path, weights: Weights, expected: Weights, version: str | None = None) -> None:
     """Raise CheckpointError if the weights of the checkpoint in the folder have other names or shapes than expected."""
     shapes = {name: tuple(tensor.shape) for name, tensor in weights.items()}
     expected_shapes = {name: tuple(tensor.shape) for name, tensor in expected.items()}
