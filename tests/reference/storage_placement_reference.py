@@ -112,6 +112,7 @@ class SlowGains:
             setattr(self, name, cache(getattr(self, name)))
 
         victims, eviction_us = self._replay_rule()
+        self.lifetime = [self._lifetime(device, victims[device]) for device in victims]
         self.price_us = [self._mean_cost_us(device, victims[device], eviction_us[device]) for device in victims]
 
     def gain_us(self, episode, device):
@@ -162,9 +163,7 @@ class SlowGains:
         if next_use is None:
             return None, 0.0
 
-        capacities = [state.capacity for state in self.rule.storage.devices]
-        turnovers = (history.clock(next_use) - history.clock(now)) * capacities[0] / capacities[device]
-        return next_use, math.exp(-turnovers / 30)
+        return next_use, math.exp((history.clock(now) - history.clock(next_use)) / self.lifetime[device])
 
     def own_eviction_us(self, page, last_use, now, device):
         """Return the expected time to evict a page before its next use."""
@@ -230,6 +229,12 @@ class SlowGains:
 
         collect_victims(left_on)
         return victims, eviction_us
+
+    def _lifetime(self, device, victims):
+        storage = self.rule.storage
+        usual = 30 * storage.devices[device].capacity / storage.devices[0].capacity
+        ages = [self.history.clock(last_move) - self.history.clock(last_use) for _, last_use, last_move in victims]
+        return fmean([usual] * 32 + ages) if storage.accounting in ("free", "free_evictions") else usual
 
     def _mean_cost_us(self, device, victims, eviction_us):
         worths = [self.worth(*victim, device) for victim in victims]

@@ -5,6 +5,9 @@
 The value of a page on a device is measured against the slowest one, and comes from a backward pass over its accesses:
 
 - A later read saves time. It counts less the further away it is, since the page may have been evicted by then.
+  Where evictions are free, far more pages are admitted, and an unused one leaves about ten times as soon. There its
+  lifetime is the mean age of the victims of the rule `heat`. With the usual one, pages would be paid for reads that
+  they do not live to see, and would pay too little for their room until then.
 - The page would probably be promoted after that read anyway. Then all reads beyond it are worth at most that promotion
   and its room.
 - A write goes to any device without a move, so before it the page is worth only the room that it will need.
@@ -24,7 +27,7 @@ from typing import Annotated, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, FloatArray, IntArray, LongArray
+from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.simulator.costs import access_us, eviction_us, page_saving_us, wear_us
@@ -42,17 +45,17 @@ from allocenv.problems.storage.simulator.heat_settings import HeatSettings
 from allocenv.problems.storage.simulator.history import SEQUENTIAL_WINDOW, History
 from allocenv.problems.storage.simulator.serving import STAY
 from allocenv.problems.storage.simulator.state import NEVER, State, empty_state, reset_state
-from allocenv.problems.storage.simulator.system import BACKGROUND, CHARGED, FREE_EVICTIONS, CompiledSystem
+from allocenv.problems.storage.simulator.system import BACKGROUND, CHARGED, FREE, FREE_EVICTIONS, CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.problems.storage.simulator.victims import MAX_RUN_PAGES
 
-LIFETIME = 30.0  # the turnovers of a device in which a later saving falls to 1 / e
+LIFETIME = 30.0  # the turnovers of a device in which a later saving falls to 1 / e, if evictions take time
 SECOND_CHANCE = 0.7  # the probability that a page which is left out would be promoted after its next read
 CROWDING_EXPONENT = 4  # how steeply the costs of a page rise as its device fills
 
 # The backward pass needs a price of room before the real one is known. It takes this fraction of a typical eviction.
 ASSUMED_PRICE = 0.5
-PRIOR_VICTIMS = 32  # imagined free evictions, so that room is cheap on a device that has hardly had to evict
+PRIOR_VICTIMS = 32  # imagined, free and of the usual age, so that room is cheap on a device that has hardly evicted
 
 
 @by_address
@@ -103,7 +106,7 @@ def page_values(
     saving_us = np.zeros((len(clock), n_devices), np.float32)
     room_us = np.zeros_like(saving_us)
     for device in range(n_devices - 1):
-        lifetime = LIFETIME * system.capacity[device] / system.capacity[0]
+        lifetime = _lifetime(system, history, evictions, clock, device)
         prospects = allocate_arrays(_Prospects, P=len(clock))
         next_use = np.full(trace.n_pages, NEVER, np.int64)
         _look_back(
@@ -288,11 +291,28 @@ def _discounted(prospects: _Prospects, clock: Array, lifetime: float) -> tuple[A
 # The price of room
 
 
+def _lifetime(system: CompiledSystem, history: History, evictions: _Evictions, clock: Array, device: int) -> float:
+    """Return the turnovers for which an unused page stays on the device. `clock`, [P], has the time of each access."""
+    usual = float(LIFETIME * system.capacity[device] / system.capacity[0])
+    if system.accounting not in (FREE, FREE_EVICTIONS):
+        return usual
+
+    is_victim = _is_victim(evictions, device)
+    ages = history.clock[evictions.evicted_at[is_victim]] - clock[is_victim]
+    return float((PRIOR_VICTIMS * usual + ages.sum()) / (PRIOR_VICTIMS + len(ages)))
+
+
+def _is_victim(evictions: _Evictions, device: int) -> BoolArray:
+    """Return whether each page access has left its page on the device, from where it moved down unused, [P]."""
+    is_victim: BoolArray = (evictions.device == device) & (evictions.evicted_at != NEVER)
+    return is_victim
+
+
 def _room_price_us(
     system: CompiledSystem, history: History, evictions: _Evictions, prospects: _Prospects, device: int, lifetime: float
 ) -> float:
     """Return the mean cost of the rule's victims on a device: their eviction, plus the value that they still had."""
-    is_victim = (evictions.device == device) & (evictions.evicted_at != NEVER)
+    is_victim = _is_victim(evictions, device)
     victims = _Prospects(*(array[is_victim] for array in prospects))
     saving_us, own_eviction_us, room = _discounted(victims, history.clock[evictions.evicted_at[is_victim]], lifetime)
 
