@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 
 import allocenv
+from allocenv.problems.environment_ids import environment_id_of, is_other_version, recorded_id
 from tests.upgrade.specimens import VERSIONS, entries_of, opened
 
 pytestmark = pytest.mark.slow
@@ -16,6 +17,8 @@ TOLERANCE = {"rel": 2e-3, "abs": 2e-4, "nan_ok": True}
 DISTANCE_TOLERANCE = 0.02
 DIRECTION_TOLERANCE = 0.2
 
+DYNAMIC_RESULTS = ("objectives", "change")
+
 
 def approximately(expected):
     if isinstance(expected, dict):
@@ -23,6 +26,23 @@ def approximately(expected):
     if isinstance(expected, list):
         return list(map(approximately, expected))
     return pytest.approx(expected, **TOLERANCE) if isinstance(expected, float) else expected
+
+
+def has_risen(entry):
+    """Return whether a stored run or set is from an earlier version of its environment."""
+    if entry["function"] in ("run", "resumed"):
+        record = allocenv.load(entry["arguments"][0]).training_record
+        return is_other_version(record.environment, record.config.environment)
+    if entry["function"] == "instance_set":
+        problem, _, _, params = entry["arguments"]
+        present = environment_id_of(allocenv.make_problem(problem, **params))
+        return is_other_version(recorded_id(None, present), present)  # a set records no id
+    return False
+
+
+def without_dynamics(result):
+    """Replace the objectives and the change of the weights by whether each is a number: a new id may alter those."""
+    return {key: np.isfinite(value).tolist() if key in DYNAMIC_RESULTS else value for key, value in result.items()}
 
 
 @pytest.fixture
@@ -35,7 +55,8 @@ def outcomes(enter):
             if kind in entries_of(version):
                 enter(version)
             for name, entry in entries_of(version).get(kind, {}).items():
-                found[version, name], expected[version, name] = opened(entry), entry["result"]
+                keep = without_dynamics if has_risen(entry) else lambda result: result  # before a run resumes
+                found[version, name], expected[version, name] = keep(opened(entry)), keep(entry["result"])
 
         assert found
         return found, expected
@@ -59,7 +80,7 @@ def test_runs_play_as_they_did(assert_unchanged):
 def test_runs_resume_to_the_weights_that_their_own_version_reached(outcomes):
     found, expected = outcomes("runs_resume")
 
-    for result in expected.values():
+    for result in (result for result in expected.values() if result["change"] != [True, True]):
         distance, direction = result["change"]
         result["change"] = [
             pytest.approx(distance, rel=DISTANCE_TOLERANCE),

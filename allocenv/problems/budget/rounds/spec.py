@@ -55,6 +55,7 @@ SPEC = ProblemSpec(
     solver_descriptions=DESCRIPTIONS,
     solver_requirements={name: {"single_update": None} for name in SAMPLERS},
     method_classes={PromptSampler: SamplerPolicy},
+    instance_set_version=2,
     n_validation_instances=64,  # checkpoints differ by little, and a run takes only milliseconds
     report=Report(
         baselines=lambda problem: BASELINES,
