@@ -68,7 +68,7 @@ def objectives(results):
 def test_every_table_has_its_results():
     marked_names = re.findall(r"<!-- (\S+):start -->", PROBLEM_PAGES)
 
-    single_tables = [forecast.TABLE_NAME, online_agents.NAME, knapsack_claim.TABLE_NAME, changing.TABLE_NAME]
+    single_tables = [*forecast.tables(), online_agents.NAME, knapsack_claim.TABLE_NAME, changing.TABLE_NAME]
     assert sorted(marked_names) == sorted([*table_names(), *smollm.tables(), *single_tables])
     assert "vm-instances" in marked_names
 

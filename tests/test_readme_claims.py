@@ -13,6 +13,7 @@ from benchmarks.pages.marks import STORED
 from benchmarks.smollm import forecast
 from benchmarks.smollm import report as smollm
 from benchmarks.smollm.runs import MAIN_RATE, STORED_RUNS, read_runs
+from benchmarks.smollm.trials import FORECASTS
 
 README = readme_table.README.read_text("utf-8")
 
@@ -61,15 +62,11 @@ def test_the_accuracies_of_the_language_model_are_those_of_the_same_seeds():
     assert f"is {retry.mean():.1%} with that rule, and {rounds.mean():.1%} with our agent for" in README
 
 
-def test_the_simulation_predicted_the_losses_of_three_methods():
-    gains = forecast.stored_gains()
-    predicted = [gains[method] for method, role in forecast.ROLES.items() if role == forecast.FORECAST]
+def test_the_simulation_predicted_the_signs_for_twelve_methods():
+    pairs = [(predicted.points, forecast.real_gain(sampler)[0].mean) for sampler, predicted in FORECASTS.items()]
 
-    assert len(predicted) == 3
-    assert all(gain.simulated.high < 0 and gain.real.high < 0 for gain in predicted)
-
-    example = smollm.Comparison(read_runs(STORED_RUNS), MAIN_RATE, ("my_method:SkipSolved", smollm.REFERENCE))
-    assert f"cost the real model {-example.gain('my_method:SkipSolved').mean:.0f} points" in README
+    assert [simulated * real > 0 for simulated, real in pairs] == [True] * 12
+    assert "twelve new methods" in README
 
 
 def test_the_agent_leads_planning_anew_on_a_changing_cluster():

@@ -1,10 +1,11 @@
 """Compare the gains that `budget/rounds` simulates with those of the stored runs on SmolLM2.
 
-python -m benchmarks.smollm.forecast            # write the picture and the table from the stored figures
+python -m benchmarks.smollm.forecast            # write the picture and the tables from the stored figures
 python -m benchmarks.smollm.forecast --rerun    # simulate again first, in about a minute
 """
 
 import argparse
+import inspect
 import json
 from typing import NamedTuple
 
@@ -14,7 +15,7 @@ from matplotlib.figure import Figure
 from scipy.stats import spearmanr
 
 import allocenv
-from allocenv.core.reporting.charts import DARK, DECIDED, GAINED, NEUTRAL
+from allocenv.core.reporting.charts import DARK, DECIDED, NEUTRAL
 from allocenv.core.reporting.statistics import Interval, difference_interval
 from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.display.plotting import to_png
@@ -23,32 +24,28 @@ from benchmarks.pages.marks import ROOT, STORED, page_of, replace_table
 from benchmarks.smollm.report import REFERENCE, Comparison
 from benchmarks.smollm.runs import DELETED_METHODS, MAIN_RATE, METHODS_BY_RATE, STORED_RUNS, read_runs
 from benchmarks.smollm.samplers import RetryOneSource
+from benchmarks.smollm.trials import FORECASTS, N_FORECAST_INSTANCES
 
-TABLE_NAME = "smollm-forecast"
+FORECAST_TABLE = "smollm-forecast"
+FIT_TABLE = "smollm-fit"
 SIMULATED_FILE = STORED / "simulated_gains.json"
 PICTURE = ROOT / "docs" / "pictures" / "budget_forecast.png"
 
 N_INSTANCES = 100
 METHODS = [method for method in METHODS_BY_RATE[MAIN_RATE] if method not in DELETED_METHODS]
 
-# What each method had to do with the design of the simulated learner
-KNOWN = "known when the learner was designed"
-TUNED = "trained or tuned in the simulation"
-FORECAST = "forecast before any real run"
-ROLES = {"rounds": TUNED, "tuned_retry": TUNED, "dapo": FORECAST, "gvm": FORECAST, "greso": FORECAST}
-
-MARKERS = {
-    KNOWN: {"color": DARK, "marker": "o", "markerfacecolor": "white"},
-    TUNED: {"color": GAINED, "marker": "s"},
-    FORECAST: {"color": DECIDED, "marker": "D"},
-}
 #: In points, for the labels that would otherwise overlap
 LABEL_OFFSETS = {
-    **dict.fromkeys(("equal_3", "gvm", "oracle_rates", "retry", "retry_one_source"), (-9, 3)),
-    **dict.fromkeys(("mopps", "rounds"), (7, -13)),
-    "knapsack_rl": (-2, -53),
+    **dict.fromkeys(("equal_3", "gvm", "oracle_rates", "DigIntoFailures", "FilterOnce"), (-7, 4)),
+    **dict.fromkeys(("FixedQuarter", "DigIntoSolved", "mopps", "SkipFailed"), (-5, -13)),
+    **dict.fromkeys(("PilotCommit", "WorstSources"), (-6, 1)),
+    **dict.fromkeys(("rounds", "greso", "RestSolved", "FavourFailed"), (6, -9)),
+    "DigIntoMixed": (6, 2),
+    "retry_one_source": (-7, 2),
+    "UncertainWithReplay": (-5, 12),
+    "knapsack_rl": (7, 0),
 }
-USUAL_LABEL_OFFSET = (7, 5)
+USUAL_LABEL_OFFSET = (6, 4)
 
 
 class Gains(NamedTuple):
@@ -92,52 +89,93 @@ def rank_correlation(gains: dict[str, Gains]) -> float:
     return float(spearmanr([(gain.simulated.mean, gain.real.mean) for gain in gains.values()]).statistic)
 
 
-def table() -> str:
-    """Return the Markdown table of the gains, with its footer."""
+def real_gain(sampler: type) -> tuple[Interval, int]:
+    """Return the gain on SmolLM2 of one of the `FORECASTS`, and its number of seeds."""
+    method = f"{sampler.__module__}:{sampler.__name__}"
+    comparison = Comparison(read_runs(STORED_RUNS), MAIN_RATE, (method, REFERENCE))
+    return comparison.gain(method), len(comparison.seeds)
+
+
+def forecast_table() -> str:
+    """Return the Markdown table of the samplers that were forecast before they ran, with its footer."""
+    rows = []
+    real_points = []
+    for sampler, forecast in FORECASTS.items():
+        gain, n_seeds = real_gain(sampler)
+        summary = str(inspect.getdoc(sampler)).splitlines()[0]
+        forecasts = [f"{forecast.without_forgetting:+.1f}", f"{forecast.points:+.1f}"]
+        rows.append([f"{sampler.__name__}: {summary}", *forecasts, _text(gain), str(n_seeds)])
+        real_points.append(gain.mean)
+
+    simulated = np.array(list(FORECASTS.values())).T
+    errors = simulated - real_points
+    for label, figures in {
+        "right signs": (np.sign(simulated) == np.sign(real_points)).sum(axis=1),
+        "losses understated by over four points": (errors > 4).sum(axis=1),
+        "losses overstated by over three points": (errors < -3).sum(axis=1),
+        "mean error": np.abs(errors).mean(axis=1).round(1),
+    }.items():
+        rows.append([label, *map(str, figures), "", ""])
+
+    footer = (
+        f"`python -m benchmarks.smollm.forecast`; points of accuracy over {REFERENCE}, averaged over the run. The "
+        f"forecasts are means of {N_FORECAST_INSTANCES} synthetic runs. ± is the paired 95% confidence interval over "
+        "seeds, counted up from 42936."
+    )
+    return f"{markdown_grid(['sampler', 'without forgetting', 'forecast', 'SmolLM2', 'seeds'], rows)}\n\n{footer}\n"
+
+
+def fit_table() -> str:
+    """Return the Markdown table of the built-in methods, with its footer."""
     gains = stored_gains()
-    rows = [
-        [method, *(f"{points.mean:+.1f} ± {points.margin:.1f}" for points in gain), ROLES.get(method, KNOWN)]
-        for method, gain in gains.items()
-        if method != REFERENCE
-    ]
+    rows = [[method, *map(_text, gain)] for method, gain in gains.items() if method != REFERENCE]
     footer = (
         f"`python -m benchmarks.smollm.forecast --rerun`; points of accuracy over {REFERENCE}, averaged over the run. "
         f"± is the paired 95% confidence interval over {N_INSTANCES} synthetic test runs, and over the "
         f"{len(real_comparison().seeds)} seeds of the table of all methods below. The rank correlation (Spearman's) is "
         f"{rank_correlation(gains):.2f} over these methods and {REFERENCE}."
     )
-    return f"{markdown_grid(['method', 'simulated', 'SmolLM2', 'role'], rows)}\n\n{footer}\n"
+    return f"{markdown_grid(['method', 'simulated', 'SmolLM2'], rows)}\n\n{footer}\n"
+
+
+def tables() -> dict[str, str]:
+    """Return both tables, by the names in their marks."""
+    return {FORECAST_TABLE: forecast_table(), FIT_TABLE: fit_table()}
+
+
+def _text(points: Interval) -> str:
+    return f"{points.mean:+.1f} ± {points.margin:.1f}"
 
 
 def picture() -> Figure:
-    """Plot each method's real gain against its simulated one."""
-    gains = stored_gains()
-    figure = Figure(figsize=(7.5, 5.6), layout="constrained")
-    axes = figure.subplots()
-    axes.axline((0, 0), slope=1, color=NEUTRAL, linestyle="--", linewidth=1, label="real gain = simulated gain")
+    """Plot the real gains against the simulated ones, for the forecasts and for the fit."""
+    figure = Figure(figsize=(11, 5.2), layout="constrained")
+    forecast_axes, fit_axes = figure.subplots(1, 2)
 
-    for method, gain in gains.items():
-        _draw_method(axes, method, gain)
-    for role, marker in MARKERS.items():
-        axes.plot([], [], linestyle="none", label=role, **marker)
+    forecast_axes.set_title("Forecast before any real run")
+    for sampler, forecast in FORECASTS.items():
+        _draw_method(forecast_axes, sampler.__name__, forecast.points, real_gain(sampler)[0], DECIDED)
 
-    axes.set_title(f"Simulated and real gains over groups of 3 (rank correlation {rank_correlation(gains):.2f})")
-    axes.set_xlabel("simulated in budget/rounds (points of accuracy, with 95% intervals)")
-    axes.set_ylabel("measured on SmolLM2-135M (points of accuracy)")
-    axes.margins(x=0.15)
-    axes.spines[["top", "right"]].set_visible(False)
-    axes.legend(frameon=False, loc="upper left", fontsize=9)
+    fit_axes.set_title("Known when the simulated model was designed")
+    for method, gain in stored_gains().items():
+        _draw_method(fit_axes, method, gain.simulated.mean, gain.real, DARK)
+
+    for axes in (forecast_axes, fit_axes):
+        axes.axline((0, 0), slope=1, color=NEUTRAL, linestyle="--", linewidth=1, label="real gain = simulated gain")
+        axes.margins(x=0.2)
+        axes.spines[["top", "right"]].set_visible(False)
+    forecast_axes.legend(frameon=False, loc="upper left", fontsize=9)
+    forecast_axes.set_ylabel("measured on SmolLM2-135M, with 95% intervals")
+    figure.supxlabel("simulated in budget/rounds (points of accuracy over groups of 3)", fontsize="medium")
     return figure
 
 
-def _draw_method(axes: Axes, method: str, gain: Gains) -> None:
-    point = (gain.simulated.mean, gain.real.mean)
-    marker = MARKERS[ROLES.get(method, KNOWN)]
-    axes.errorbar(*point, xerr=gain.simulated.margin, yerr=gain.real.margin, elinewidth=0.8, **marker)
+def _draw_method(axes: Axes, method: str, simulated: float, real: Interval, color: str) -> None:
+    axes.errorbar(simulated, real.mean, yerr=real.margin, elinewidth=0.6, marker="o", markersize=5, color=color)
 
     offset = LABEL_OFFSETS.get(method, USUAL_LABEL_OFFSET)
     alignment = "left" if offset[0] > 0 else "right"
-    axes.annotate(method, point, offset, textcoords="offset points", ha=alignment, color=marker["color"], fontsize=9)
+    axes.annotate(method, (simulated, real.mean), offset, textcoords="offset points", ha=alignment, fontsize=8)
 
 
 def main() -> None:
@@ -147,8 +185,9 @@ def main() -> None:
         write_atomically(SIMULATED_FILE, json.dumps(simulate()) + "\n")
 
     write_atomically(PICTURE, to_png(picture()))
-    replace_table(page_of(TABLE_NAME), TABLE_NAME, table())
-    print(table())
+    for name, table in tables().items():
+        replace_table(page_of(name), name, table)
+        print(table)
 
 
 if __name__ == "__main__":

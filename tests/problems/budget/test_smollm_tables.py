@@ -6,7 +6,7 @@ import pytest
 import allocenv
 from allocenv.core.reporting.statistics import difference_interval
 from benchmarks.pages.marks import page_of
-from benchmarks.smollm import forecast, report
+from benchmarks.smollm import forecast, report, trials
 from benchmarks.smollm.runs import (
     DELETED_METHODS,
     LOW_RATE,
@@ -22,7 +22,7 @@ from tests.support.own_sampler import PAGE, write_page_sampler
 
 
 def test_the_page_shows_the_stored_runs():
-    for name, table in (report.tables() | {forecast.TABLE_NAME: forecast.table()}).items():
+    for name, table in (report.tables() | forecast.tables()).items():
         assert table in page_of(name).read_text(encoding="utf-8")
 
 
@@ -45,7 +45,7 @@ def test_the_stored_simulation_can_be_repeated():
 
 
 @pytest.mark.slow
-def test_the_pages_give_the_results_of_their_example_of_a_users_method(tmp_path, monkeypatch):
+def test_the_page_gives_the_results_of_its_example_of_a_users_method(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
     write_page_sampler()
@@ -55,13 +55,22 @@ def test_the_pages_give_the_results_of_their_example_of_a_users_method(tmp_path,
     objectives = np.array([-row.objective for row in rows])
     simulated = difference_interval(objectives - forecast.stored_simulation()[report.REFERENCE])
     real = report.Comparison(read_runs(STORED_RUNS), MAIN_RATE, (name, report.REFERENCE)).gain(name)
-    correlation = forecast.rank_correlation(forecast.stored_gains() | {name: forecast.Gains(simulated, real)})
 
-    results_page = page_of(forecast.TABLE_NAME).read_text("utf-8")
-    assert f"rank correlation falls to {correlation:.2f}" in results_page
-    for page in (results_page, PAGE.read_text("utf-8")):
-        assert f"{-simulated.mean:.1f} points in the simulation" in page
-        assert f"{-real.mean:.1f} ± {real.margin:.1f} on SmolLM2" in page
+    page = PAGE.read_text("utf-8")
+    assert f"{-simulated.mean:.1f} points in the simulation" in page
+    assert f"{-real.mean:.1f} ± {real.margin:.1f} on SmolLM2" in page
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("sampler", trials.FORECASTS, ids=lambda sampler: sampler.__name__)
+def test_the_simulation_still_gives_each_forecast(sampler):
+    limit = trials.N_FORECAST_INSTANCES
+    rows = allocenv.evaluate("budget/rounds", {"trial": sampler}, against=[], limit=limit).rows
+    usual = forecast.stored_simulation()[report.REFERENCE][:limit]
+
+    gain = -np.mean([row.objective for row in rows]) - np.mean(usual)
+
+    assert gain == pytest.approx(trials.FORECASTS[sampler].points, abs=0.06)
 
 
 def test_differences_are_paired_over_the_seeds_that_all_methods_have():
