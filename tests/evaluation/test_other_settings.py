@@ -78,14 +78,17 @@ def test_emptying_machines_has_a_heuristic_to_compare_with():
         ("storage", {"devices": "H,M,L_SSD", "max_requests": 1200}, "was trained with 2 devices, not 3"),
         ("storage/migration", {"devices": "H,L", "max_requests": 1200}, "was trained with SSDs only"),
         ("task", {"preset": "electric"}, "was trained on the preset rbf, not on electric"),
-        ("task", {"horizon": 35.0}, "was trained with horizon=100, and may wait too long with horizon=35"),
-        ("task", {"horizon": 80.0}, None),
+        ("task/members", {"horizon": 35.0}, "was trained with horizon=100, and may wait too long with horizon=35"),
+        ("task/members", {"horizon": 80.0}, None),
+        ("task", {"horizon": 35.0}, None),
         ("storage", {"devices": "H,L", "max_requests": 1200}, None),
         ("task", {"n_tasks": 5}, None),
     ],
 )
-def test_a_pretrained_agent_outside_its_training_gets_a_caution(problem, params, caution):
-    found = [str(note) for note in cautions(evaluate(problem, "pretrained", **params)) if "trained" in note.text]
+def test_an_agent_outside_its_training_gets_a_caution(problem, params, caution):
+    agent = problem.replace("/", "_") if "/" in problem else f"{problem}_two_stage"
+    results = allocenv.evaluate(problem, {"mine": agent}, against=[], limit=2, params=params, progress=False)
+    found = [str(note) for note in cautions(results) if "trained" in note.text]
 
     assert [caution in note for note in found] == ([True] if caution else [])
 
@@ -95,10 +98,11 @@ def test_a_pretrained_agent_outside_its_training_gets_a_caution(problem, params,
     [
         ({}, True),
         ({"horizon": 40.0}, False),
+        ({"source": "varied"}, False),
         ({"action": "entity"}, False),
         ({"preset": "rbf", "source": "days"}, False),
     ],
-    ids=["the default", "a similar horizon", "pre-assign", "unknown files"],
+    ids=["the default", "a similar horizon", "varied days", "pre-assign", "unknown files"],
 )
 def test_a_short_horizon_in_a_file_is_compared_with_that_of_the_training(training_params, is_cautioned, tmp_path):
     file = tmp_path / "day.json"

@@ -25,6 +25,7 @@ class Baselines(NamedTuple):
         rivals: heuristics that may be better than `rule` with other parameters or on other data. There they play too,
             and the best of them scores 1.
         also_shown: further methods for the default table, such as that of the paper from which the problem comes.
+        pretrained_holds: whether the pretrained agent suits these parameters. If not, it plays only on request.
     """
 
     naive: str
@@ -34,6 +35,7 @@ class Baselines(NamedTuple):
     second_rule: str | None = None
     rivals: tuple[str, ...] = ()
     also_shown: tuple[str, ...] = ()
+    pretrained_holds: bool = True
 
 
 class OwnTable(NamedTuple):

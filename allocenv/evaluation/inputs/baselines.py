@@ -1,9 +1,11 @@
 """The methods that an evaluation compares agents with, and how `against` chooses among them."""
 
+import math
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config import format_assignments
@@ -60,8 +62,8 @@ def choose_baselines(
 ) -> dict[str, str]:
     """Return the baselines that `against` stands for, by the names of their rows. It may include `ROLES`, or be `all`.
 
-    The role `pretrained` gives its row that name, unless the agent's own name is given too. `scale_methods` describes
-    `with_rivals`.
+    The role `pretrained` gives its row that name, unless the agent's own name is given too. The defaults, `MAIN` and
+    `FOR_VERDICT`, have the pretrained agent only where it holds. `scale_methods` describes `with_rivals`.
 
     Raises:
         UserError: a name is unknown, or its method does not suit the problem's parameters.
@@ -72,11 +74,14 @@ def choose_baselines(
     names_by_role = {kinds.NAIVE: [naive], kinds.HEURISTIC: rules, kinds.PRETRAINED: pretrained}
 
     words = [word.strip() for word in against.split(",")]
+    unsuited = unsuited_agent(problem, against)
     names = []
     for name in words:
         if name == MAIN:
-            names += _main_baselines(problem, available, rules)
-        elif name in names_by_role and (name not in available or against == FOR_VERDICT):
+            names += [each for each in _main_baselines(problem, available, rules) if each != unsuited]
+        elif against == FOR_VERDICT:
+            names += [each for each in names_by_role[name] if each != unsuited]
+        elif name in names_by_role and name not in available:
             names += names_by_role[name]
         else:
             names.append(name)
@@ -94,6 +99,15 @@ def choose_baselines(
 
     renamed = set(pretrained) - set(words) if kinds.PRETRAINED in words else set()
     return {kinds.PRETRAINED if name in renamed else name: name for name in chosen}
+
+
+def unsuited_agent(problem: Problem, against: str) -> str | None:
+    """Return the pretrained agent that a default in `against` leaves out, because it does not hold on the problem."""
+    baselines_for = spec_of(problem).report.baselines
+    is_default = against == FOR_VERDICT or MAIN in map(str.strip, against.split(","))
+    if baselines_for is None or not is_default or baselines_for(problem).pretrained_holds:
+        return None
+    return baselines_for(problem).pretrained
 
 
 def is_baseline_name(problem_class: type[Problem], name: str) -> bool:
@@ -122,9 +136,24 @@ def why_left_out(problem: Problem, name: str) -> str:
 
 def pretrained_starts(agent_groups: Mapping[str, Sequence[Agent]]) -> list[str]:
     """Return the pretrained agents from which any of these runs was fine-tuned."""
-    runs = [agent.training_record for group in agent_groups.values() for agent in group if agent.checkpoint]
-    starts = {run.config.init for run in runs if run is not None}
+    starts = {pretrained_start(agent) for group in agent_groups.values() for agent in group}
     return [name for name in model_cards() if name in starts]
+
+
+def pretrained_start(agent: Agent) -> str | None:
+    """Return the pretrained agent from whose present weights a run was fine-tuned, if any.
+
+    A name can get new weights. A run that an older version of allocenv began has started from their predecessors.
+    """
+    record = agent.training_record
+    card = model_cards().get(record.config.init or "") if record else None
+    if record is None or card is None or agent.checkpoint is None or record.origin is None:
+        return None
+
+    from allocenv.agents.training.run_dir import session_of  # imports torch, as loading the run has done
+
+    is_new_enough = _version_of(session_of(record.origin, step=0)) >= _version_of(card["trained_with"])
+    return record.config.init if is_new_enough else None
 
 
 def kind_of(problem: Problem, name: str, solver: SolverSpec) -> str:
@@ -156,6 +185,12 @@ def takes_one_pass(problem: Problem, name: str, solver: SolverSpec) -> bool:
     naive, rules = scale_methods(problem, with_rivals=True)
     is_one_episode = isinstance(solver.solver, PolicySolver) or solver.learned
     return name in (naive, *rules) or (is_one_episode and kinds.agent_of(name) == name)
+
+
+def _version_of(session: Mapping[str, Any]) -> tuple[float, ...]:
+    """Return a key that orders training sessions by their version of allocenv. 0.17.0.dev3 precedes 0.17.0."""
+    version = session.get("versions", {}).get("allocenv") or "0.0.0"
+    return (*map(int, re.findall(r"\d+", version)), math.inf)
 
 
 def _main_baselines(problem: Problem, available: Mapping[str, SolverSpec], rules: Sequence[str]) -> list[str]:

@@ -10,12 +10,20 @@ from allocenv.agents.acting.agent import Agent
 from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.agents.files.training_summary import TrainingSummary
+from allocenv.agents.solvers.pretrained import pretrained_obstacle
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.clock import counted
 from allocenv.core.solving.room import with_room_for
 from allocenv.core.solving.solver import SolverOptions, stop_after
 from allocenv.evaluation import kinds
-from allocenv.evaluation.inputs.baselines import available_baselines, choose_baselines, kind_of, takes_one_pass
+from allocenv.evaluation.inputs.baselines import (
+    available_baselines,
+    choose_baselines,
+    kind_of,
+    pretrained_start,
+    takes_one_pass,
+    unsuited_agent,
+)
 from allocenv.evaluation.inputs.setting import Setting, problem_for
 from allocenv.evaluation.running.collecting import ShowProgress, no_progress
 from allocenv.evaluation.running.runner import Method, MethodRunner, WorkItem
@@ -146,7 +154,8 @@ class EvaluationJob:
         if init is None or agent.is_initial:
             return ""
 
-        pretrained_rows = [row for row, method in self.methods.items() if method.pretrained == init]
+        start = pretrained_start(agent)
+        pretrained_rows = [row for row, method in self.methods.items() if method.pretrained == start]
         initial_rows = [row for row, method in self.methods.items() if method.kind == kinds.INITIAL]
         rows = pretrained_rows if init in model_cards() else initial_rows
         return next((row for row in rows if kinds.agent_of(row) == row), "")
@@ -172,15 +181,11 @@ class EvaluationJob:
         ]
 
     def objective_notes(self, method_names: Collection[str]) -> list[Note]:
-        """Return a caution about any of these methods that were trained for another kind of objective."""
-        problem = self.setting.problem
-        trained_for = {name: method.trained_for for name, method in self.methods.items()}
-        for name, (agent, *_) in self.agents.items():
-            trained_for[name] = agent.training_record.make_problem().minimises if agent.training_record else ""
-
+        """Return a caution about the user's agents among these methods that were trained for another objective."""
         names_by_objective: dict[str, list[str]] = {}
-        for name, objective in trained_for.items():
-            if name in method_names and objective not in ("", problem.minimises):
+        for name, (agent, *_) in self.agents.items():
+            objective = agent.training_record.make_problem().minimises if agent.training_record else ""
+            if name in method_names and objective not in ("", self.setting.problem.minimises):
                 names_by_objective.setdefault(objective, []).append(name)
 
         return [
@@ -192,24 +197,31 @@ class EvaluationJob:
         ]
 
     def outside_training_notes(self) -> list[Note]:
-        """Return a caution about the agents, pretrained or not, that were trained in a setting unlike this one."""
-        training_params = {name: method.training_params for name, method in self.methods.items()}
-        for name, (agent, *_) in self.agents.items():
-            training_params[name] = agent.training_record.config.params_in_training if agent.training_record else None
-
+        """Return a caution about the user's agents that trained in another setting, and a note if ours is left out."""
         problem = self.setting.problem
         names_by_difference: dict[str, list[str]] = {}
-        for name, params in training_params.items():
+        for name, (agent, *_) in self.agents.items():
+            params = agent.training_record.config.params_in_training if agent.training_record else None
             if params is not None and (difference := spec_of(problem).report.outside_training(problem, params)):
                 names_by_difference.setdefault(difference, []).append(name)
 
-        return [
+        cautions = [
             Note(
                 f"{_were_trained(names)} {difference}. An agent trained with these parameters may do better.",
                 Weight.CAUTION,
             )
             for difference, names in names_by_difference.items()
         ]
+        return [*cautions, *self._left_out_notes()]
+
+    def _left_out_notes(self) -> list[Note]:
+        problem = control_of(self.setting.problem)
+        row = unsuited_agent(problem, self.against)
+        if row is None or pretrained_obstacle(row, problem) or self.methods.keys() & {row, kinds.PRETRAINED}:
+            return []
+
+        text = f"The pretrained agent does not suit this setting, so it is left out. --against main,{row} adds it."
+        return [Note(text, Weight.SETTING)]
 
     def unequal_terms_notes(self) -> list[Note]:
         """Return a note on the methods that lack a power which others have. For heuristics alone, it is no caution."""
@@ -329,8 +341,6 @@ class EvaluationJob:
                 with_interface(problem, spec.interface),
                 batch_solvers,
                 is_baseline=True,
-                trained_for=spec.trained_for,
-                training_params=spec.training_params,
                 pretrained=spec.pretrained,
             )
         return baselines

@@ -26,6 +26,7 @@ ORIGINS = {
     **dict.fromkeys([*REAL_SNAPSHOTS, *GOOGLE_PARTS], origin.REAL),
 }
 
+TRAINED_FOR = "fragment rate"  # what the pretrained agents minimise
 IGNORED_MOVE_PRICE = Note(
     "the objective leaves out move_price, so the ranking favours methods that ignore it, as the episodes of our "
     "pretrained agents do. To compare methods at equal cost, limit max_moves instead.",
@@ -37,16 +38,16 @@ def baselines(problem: VMRescheduling) -> Baselines:
     """Return the main baselines. The planner combines search and the exact solver, so neither does better."""
     solvers = solvers_for(problem)
     pretrained = "two_stage" if problem.has_engineered_graph else "vmr2l"
+    shared = Baselines("random", "greedy", "planner", pretrained, pretrained_holds=problem.minimises == TRAINED_FOR)
     if not problem.places_vms and "look_ahead" not in solvers:  # as for emptying or balancing
-        return Baselines("random", "greedy", search="planner", pretrained=pretrained, rivals=("fewest_first",))
+        return shared._replace(rivals=("fewest_first",))
 
     rule = "look_ahead"
     if problem.places_vms:
         rule = "ejection"
     elif "linear" in solvers and is_tuned_for(problem):
         rule = "linear"
-    rivals = ("look_ahead", "linear", "best_fit")
-    return Baselines("greedy", rule, search="planner", pretrained=pretrained, rivals=rivals)
+    return shared._replace(naive="greedy", rule=rule, rivals=("look_ahead", "linear", "best_fit"))
 
 
 def adapt_portfolio(problem: VMRescheduling, solvers: Mapping[str, SolverSpec]) -> dict[str, SolverSpec]:
