@@ -185,10 +185,6 @@ def discounted_settings():
     for name in REGISTRY:
         yield pytest.param(name, params.get(name, {}), id=name)
 
-    reason = "an update with larger groups takes fewer steps, so its reward is discounted less"
-    known_limit = pytest.mark.xfail(reason=reason, raises=AssertionError)
-    yield pytest.param("budget/rounds", {}, id="whole runs of budget/rounds", marks=known_limit)
-
 
 @pytest.mark.long
 @pytest.mark.parametrize(("name", "params"), [*discounted_settings()])

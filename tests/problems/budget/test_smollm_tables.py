@@ -68,9 +68,10 @@ def test_the_simulation_still_gives_each_forecast(sampler):
     rows = allocenv.evaluate("budget/rounds", {"trial": sampler}, against=[], limit=limit).rows
     usual = forecast.stored_simulation()[report.REFERENCE][:limit]
 
-    gain = -np.mean([row.objective for row in rows]) - np.mean(usual)
+    gain = difference_interval(-np.array([row.objective for row in rows]) - usual)
 
-    assert gain == pytest.approx(trials.FORECASTS[sampler].points, abs=0.06)
+    # Seven of the forecasts were made on as many other runs, so the errors of two samples add up.
+    assert gain.mean == pytest.approx(trials.FORECASTS[sampler].points, abs=np.sqrt(2) * gain.margin)
 
 
 def test_differences_are_paired_over_the_seeds_that_all_methods_have():
