@@ -17,8 +17,6 @@ TOLERANCE = {"rel": 2e-3, "abs": 2e-4, "nan_ok": True}
 DISTANCE_TOLERANCE = 0.02
 DIRECTION_TOLERANCE = 0.2
 
-DYNAMIC_RESULTS = ("objectives", "change")
-
 
 def approximately(expected):
     if isinstance(expected, dict):
@@ -40,9 +38,12 @@ def has_risen(entry):
     return False
 
 
-def without_dynamics(result):
-    """Replace the objectives and the change of the weights by whether each is a number: a new id may alter those."""
-    return {key: np.isfinite(value).tolist() if key in DYNAMIC_RESULTS else value for key, value in result.items()}
+def without_dynamics(entry, result):
+    """Replace the figures that a new id may alter by whether they are sound."""
+    if entry["function"] == "resumed":  # it ends with a rollout, whose length depends on the episodes
+        _, total_steps = entry["arguments"]
+        return result | {"step": result["step"] >= total_steps, "change": result["change"][0] > 0}
+    return result | {"objectives": np.isfinite(result["objectives"]).tolist()}
 
 
 @pytest.fixture
@@ -55,8 +56,9 @@ def outcomes(enter):
             if kind in entries_of(version):
                 enter(version)
             for name, entry in entries_of(version).get(kind, {}).items():
-                keep = without_dynamics if has_risen(entry) else lambda result: result  # before a run resumes
-                found[version, name], expected[version, name] = keep(opened(entry)), keep(entry["result"])
+                is_exempt = has_risen(entry)  # before a run resumes, which renews its id
+                for results, result in ((found, opened(entry)), (expected, entry["result"])):
+                    results[version, name] = without_dynamics(entry, result) if is_exempt else result
 
         assert found
         return found, expected
@@ -80,7 +82,7 @@ def test_runs_play_as_they_did(assert_unchanged):
 def test_runs_resume_to_the_weights_that_their_own_version_reached(outcomes):
     found, expected = outcomes("runs_resume")
 
-    for result in (result for result in expected.values() if result["change"] != [True, True]):
+    for result in (result for result in expected.values() if isinstance(result["change"], list)):
         distance, direction = result["change"]
         result["change"] = [
             pytest.approx(distance, rel=DISTANCE_TOLERANCE),
