@@ -155,8 +155,10 @@ class SolverSpec(NamedTuple):
         solver: a function from a problem, an instance and `SolverOptions` to a `Solution`.
         role: one of the roles above.
         learned: whether the solver uses trained weights.
+        trained_for: what those weights were trained to minimise, as `Problem.minimises`; empty if unknown.
         interface: the values that the solver needs of the problem's `interface_params`.
         batch_solver: a faster form of `solver` for many instances at once, which evaluations then use.
+        training_params: the problem's parameters when the weights were trained; None if unknown.
         only_after: for an `anytime` solver, the name of a solver that is best on the same kind of instance. In the
             planner, it replaces the other searches while the best plan is from one of the two. If it is from neither,
             this search gets a short trial, in which it may take the lead.
@@ -166,7 +168,9 @@ class SolverSpec(NamedTuple):
     solver: Solver
     role: Literal["quick", "start", "anytime", "exact", "external", "none"]
     learned: bool = False
+    trained_for: str = ""
     interface: Mapping[str, object] = {}
     batch_solver: BatchSolver | None = None
+    training_params: Mapping[str, Any] | None = None
     only_after: str = ""
     pretrained: str = ""

@@ -181,11 +181,15 @@ class EvaluationJob:
         ]
 
     def objective_notes(self, method_names: Collection[str]) -> list[Note]:
-        """Return a caution about the user's agents among these methods that were trained for another objective."""
-        names_by_objective: dict[str, list[str]] = {}
+        """Return a caution about any of these methods that were trained for another kind of objective."""
+        problem = self.setting.problem
+        trained_for = {name: method.trained_for for name, method in self.methods.items()}
         for name, (agent, *_) in self.agents.items():
-            objective = agent.training_record.make_problem().minimises if agent.training_record else ""
-            if name in method_names and objective not in ("", self.setting.problem.minimises):
+            trained_for[name] = agent.training_record.make_problem().minimises if agent.training_record else ""
+
+        names_by_objective: dict[str, list[str]] = {}
+        for name, objective in trained_for.items():
+            if name in method_names and objective not in ("", problem.minimises):
                 names_by_objective.setdefault(objective, []).append(name)
 
         return [
@@ -198,10 +202,13 @@ class EvaluationJob:
 
     def outside_training_notes(self) -> list[Note]:
         """Return a caution about the user's agents that trained in another setting, and a note if ours is left out."""
+        training_params = {name: method.training_params for name, method in self.methods.items()}
+        for name, (agent, *_) in self.agents.items():
+            training_params[name] = agent.training_record.config.params_in_training if agent.training_record else None
+
         problem = self.setting.problem
         names_by_difference: dict[str, list[str]] = {}
-        for name, (agent, *_) in self.agents.items():
-            params = agent.training_record.config.params_in_training if agent.training_record else None
+        for name, params in training_params.items():
             if params is not None and (difference := spec_of(problem).report.outside_training(problem, params)):
                 names_by_difference.setdefault(difference, []).append(name)
 
@@ -341,6 +348,8 @@ class EvaluationJob:
                 with_interface(problem, spec.interface),
                 batch_solvers,
                 is_baseline=True,
+                trained_for=spec.trained_for,
+                training_params=spec.training_params,
                 pretrained=spec.pretrained,
             )
         return baselines
