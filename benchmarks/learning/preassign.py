@@ -50,11 +50,7 @@ MARGIN = 0.15  # the best of four from 0 to 0.35, on eight validation instances
 FADE_START = 0.6  # fractions of the horizon between which the margin falls to zero
 FADE_END = 0.9
 
-#: Each interface, its pretrained agents, and the rules among which the best is their reference.
-CONTESTS = (
-    ("entity", ("preassign",), ("greedy", "tuned_patience", "rate", "rate_margin")),
-    ("team", ("two_stage", "members"), ("greedy", "patience", "tuned_patience", "linear_cma")),
-)
+OWN_TEAM_RULES = ("greedy", "tuned_patience", "rate", "rate_margin")  # the best of them is the reference
 
 Table = tuple[list[str], list[list[str]]]
 
@@ -256,27 +252,17 @@ def paper_instances(fleet_name: str, tasks_name: str) -> list[TaskInstance]:
 
 def generalisation_table(folder: Path) -> Table:
     settings: dict[str, dict[str, Any]] = {
-        "none": {},
         "paper's other fleet": {"instances": paper_instances("alt_agents_100", "tasks")},
         "paper's other tasks": {"instances": paper_instances("agents", "alt_tasks")},
-        "half the entities": {"n_entities": 30},
         "twice the size": {"n_entities": 120, "n_slots": 10, "n_tasks": 60},
-        "twice the load": {"n_tasks": 60},
-        "horizon of 35": {"horizon": 35.0},
     }
 
     rows = []
     for name, options in settings.items():
-        row = [name]
-        for action, agents, rules in CONTESTS:
-            results = allocenv.evaluate(
-                "task", against=[*agents, *rules], limit=N_SETTING_INSTANCES, action=action, **options
-            )
-            earned = net_values(results)
-            best_rule = max((earned[rule] for rule in rules), key=np.mean)
-            row += [f"{best_rule.mean():.1f}", *(difference_text(earned[agent], best_rule) for agent in agents)]
-        rows.append(row)
-    return ["change", "own teams", "preassign", "proposed teams", "two_stage", "members"], rows
+        earned = evaluate({}, ["preassign", *OWN_TEAM_RULES], limit=N_SETTING_INSTANCES, **options)
+        best_rule = max((earned[rule] for rule in OWN_TEAM_RULES), key=np.mean)
+        rows.append([name, f"{best_rule.mean():.1f}", difference_text(earned["preassign"], best_rule)])
+    return ["change", "best heuristic", "preassign"], rows
 
 
 def ablations_table(folder: Path) -> Table:

@@ -1,0 +1,232 @@
+"""Write the table of each pretrained agent against the best heuristic, in a grid of settings.
+
+python -m benchmarks.pages.other_settings                    # from the stored figures
+python -m benchmarks.pages.other_settings --rerun [GRID...]  # measure again first, in about ten minutes
+"""
+
+import argparse
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from types import MappingProxyType
+from typing import Any, NamedTuple
+
+import numpy as np
+
+import allocenv
+from allocenv.agents.config import format_assignments
+from allocenv.agents.solvers.pretrained import pretrained_solvers
+from allocenv.core.reporting.statistics import difference_interval
+from allocenv.evaluation.tables.text import markdown_grid
+from allocenv.problems.registry import spec_of
+from allocenv.utils.files.io import write_atomically
+from benchmarks.pages.marks import ROOT, STORED, replace_table
+
+TABLE_NAME = "other_settings"
+PAGE = ROOT / "docs" / "results" / "other_settings.md"
+STORED_FILE = STORED / "other_settings.json"
+
+HEADERS = ["problem", "setting", "best heuristic", "first agent", "second agent"]
+LINEAR = "linear policy"
+LINEAR_WEIGHTS = STORED / "task_linear.safetensors"  # its card names the command
+
+Params = Mapping[str, Any]
+#: The best heuristic of a setting, and each agent's lead over it in percent, with the margin of its 95% interval
+Outcome = dict[str, Any]
+
+
+class Grid(NamedTuple):
+    """The settings in which the agents of a problem play.
+
+    Args:
+        problem: the problem, or its form.
+        agents: one or two rows of pretrained agents, or `LINEAR`.
+        n_instances: the test instances of each setting.
+        seen: the settings of a kind that the first agent's training has included.
+        unseen: the others.
+        shared: the parameters of all settings.
+        heuristics: those among which the best is the reference.
+    """
+
+    problem: str
+    agents: tuple[str, ...]
+    n_instances: int
+    seen: Sequence[Params]
+    unseen: Sequence[Params]
+    shared: Params = MappingProxyType({})
+    heuristics: str = "naive,heuristic"
+
+    def settings(self) -> Iterator[tuple[str, Params]]:
+        """Yield the label and all parameters of each setting."""
+        for changes in (*self.seen, *self.unseen):
+            label = " ".join(format_assignments(changes)) or "default"
+            yield label + (" †" if changes in self.unseen else ""), {**self.shared, **changes}
+
+
+def each(name: str, *values: object) -> list[Params]:
+    """Return a setting for each value of one parameter."""
+    return [{name: value} for value in values]
+
+
+VARIED_DAYS = [*each("horizon", 25, 35, 50, 70), {"speed": 0.3}, {"n_entities": 30}, {"n_tasks": 60}]
+OTHER_DAYS = [{"horizon": 200}, *each("n_tasks", 10, 100), *each("n_slots", 2, 10), *each("decay", 0.9, 1)]
+OTHER_DAYS += [{"arrivals": 0.3}, *each("preset", "material", "electric")]
+THREE_DEVICES = {"devices": "H,M,L_SSD", "shares": [0.05, 0.1]}
+
+GRIDS = {
+    "vm": Grid(
+        "vm",
+        ("two_stage", "vmr2l"),
+        n_instances=96,
+        seen=[{}, {"source": "gridlocked", "objective": "gpu:1"}],
+        unseen=[
+            *each("objective", "cpu:8", "cpu:32", "cpu:64", "memory:64", "empty", "balance"),
+            *each("source", "roomy", "crowded", "odd", "pods"),
+            *each("max_moves", 3, 40),
+            {"move_price": 0.3},
+            {"source": "gpus", "objective": "fill"},
+        ],
+        shared={"n_pms": 40, "max_moves": 12},
+    ),
+    "storage": Grid(
+        "storage",
+        ("two_stage",),
+        n_instances=28,
+        seen=[{}, {"devices": "H,L"}],
+        unseen=[
+            *each("shares", 0.02, 0.5),
+            {"devices": "M,L"},
+            {"devices": "H,M,L", "shares": [0.05, 0.1]},
+            *each("accounting", "background", "free", "free_evictions"),
+            {"loop": "open"},
+            *each("wear_price", 2, 10),
+        ],
+    ),
+    "migration": Grid(
+        "storage/migration",
+        ("migration",),
+        n_instances=14,
+        seen=[{}],
+        unseen=[*each("shares", 0.02, 0.5), {"devices": "H,L"}, THREE_DEVICES, *each("wear_price", 0, 10)],
+    ),
+    "task": Grid("task", ("two_stage", LINEAR), n_instances=64, seen=[{}, *VARIED_DAYS], unseen=OTHER_DAYS),
+    "members": Grid("task/members", ("members",), n_instances=24, seen=[{}], unseen=[*VARIED_DAYS, *OTHER_DAYS]),
+    "preassign": Grid(
+        "task",
+        ("preassign", "preassign_sac"),
+        n_instances=24,
+        seen=[{}],
+        unseen=[{"horizon": 35}, {"n_entities": 30}, {"n_tasks": 60}],
+        shared={"action": "entity"},
+        heuristics="greedy,tuned_patience,rate,rate_margin",  # like these agents, they form their own teams
+    ),
+    "missions": Grid(
+        "missions",
+        ("two_stage",),
+        n_instances=24,
+        seen=[{}, *each("preset", "dcmrta", "heteromrta", "technicians", "projects")],
+        unseen=[{"preset": "plain_projects"}, {"n_tasks": 100}],
+    ),
+    "budget": Grid(
+        "budget",
+        ("two_stage", "maskable_ppo"),
+        n_instances=24,
+        seen=[{}, {"passes": 0.25}],
+        unseen=[
+            {"passes": 16},
+            *each("repeat_discount", 0.3, 1),
+            *each("saturation", 0, 20),
+            *each("offered", 4, 64),
+            {"max_group": 32},
+        ],
+        shared={"prompts": 64, "offered": 24},
+    ),
+    "rounds": Grid(
+        "budget/rounds", ("rounds",), n_instances=16, seen=[{}], unseen=[*each("rollouts", 48, 768), {"updates": 30}]
+    ),
+    "voting": Grid(
+        "voting",
+        ("two_stage",),
+        n_instances=64,
+        seen=[{}],
+        unseen=[*each("price", 0.0005, 0.02), {"selection": "majority"}, {"pass_at": 2}],
+    ),
+}
+
+
+def measure(grid: Grid, params: Params) -> Outcome:
+    """Play one setting. An agent whose features it lacks has no lead there."""
+    fitting = pretrained_solvers(allocenv.make_problem(grid.problem, **params))
+    against = [grid.heuristics, *(agent for agent in grid.agents if agent in fitting)]
+    agents = {LINEAR: LINEAR_WEIGHTS} if LINEAR in grid.agents else None
+    results = allocenv.evaluate(
+        grid.problem, agents, against=",".join(against), limit=grid.n_instances, params=params, progress=False
+    )
+
+    costs = {name: np.array([row.objective for row in results.rows if row.method == name]) for name in results.methods}
+    best = min(sorted(costs.keys() - set(grid.agents)), key=lambda name: costs[name].mean())
+
+    leads = {}
+    for agent in (agent for agent in grid.agents if agent in costs):
+        lead = difference_interval(100 * (costs[best] - costs[agent]) / abs(costs[best].mean()))
+        leads[agent] = [round(lead.mean, 2), round(lead.margin, 2)]
+    return {"heuristic": best, "leads": leads}
+
+
+def stored_outcomes() -> dict[str, dict[str, Outcome]]:
+    """Return what `measure` gave, by grid and by the label of the setting."""
+    outcomes: dict[str, dict[str, Outcome]] = json.loads(STORED_FILE.read_text("utf-8"))
+    return outcomes
+
+
+def default_agent(grid: Grid, params: Params) -> str | None:
+    """Return the pretrained agent that a default table plays in a setting, if any."""
+    problem = allocenv.make_problem(grid.problem, **params)
+    baselines_for = spec_of(problem).report.baselines
+    assert baselines_for is not None
+
+    baselines = baselines_for(problem)
+    return baselines.pretrained if baselines.pretrained_holds else None
+
+
+def _rows_of(grid: Grid, outcomes: Mapping[str, Outcome]) -> Iterator[list[str]]:
+    name = " ".join([grid.problem, *format_assignments(grid.shared)])
+    agents = (*grid.agents, "")[:2]
+    yield [name, f"{grid.n_instances} instances", "", *agents]
+
+    for label, params in grid.settings():
+        cells = dict.fromkeys(grid.agents, "–")
+        for agent, (lead, margin) in outcomes[label]["leads"].items():
+            text = f"{lead:+.1f} ± {margin:.1f}"
+            cells[agent] = text if agent == default_agent(grid, params) else f"({text})"
+        yield ["", label, outcomes[label]["heuristic"], *(cells.get(agent, "") for agent in agents)]
+
+
+def table() -> str:
+    """Return the Markdown table, with its footer."""
+    outcomes = stored_outcomes()
+    rows = [row for name, grid in GRIDS.items() for row in _rows_of(grid, outcomes[name])]
+    footer = (
+        "`python -m benchmarks.pages.other_settings --rerun`; each agent's lead over the best heuristic in percent, on "
+        "synthetic test instances; ± is the paired 95% confidence interval. † The first agent never saw this setting "
+        "in training. ( ) The agent plays here only if you ask for it. – It cannot play here."
+    )
+    return f"{markdown_grid(HEADERS, rows)}\n\n{footer}\n"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--rerun", nargs="*", choices=GRIDS, metavar="GRID", help=f"{', '.join(GRIDS)}; default: all")
+    names = parser.parse_args().rerun
+
+    for name in [] if names is None else names or GRIDS:
+        outcomes = {}
+        for label, params in GRIDS[name].settings():
+            outcomes[label] = measure(GRIDS[name], params)
+            print(f"{name}, {label}: {outcomes[label]}", flush=True)
+        write_atomically(STORED_FILE, json.dumps(stored_outcomes() | {name: outcomes}, ensure_ascii=False) + "\n")
+
+    replace_table(PAGE, TABLE_NAME, table())
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,109 @@
+"""Where a pretrained agent joins a table unasked, and when it counts as the start of a run."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+import allocenv
+from allocenv.evaluation.inputs.baselines import FOR_VERDICT, MAIN, available_baselines, choose_baselines
+from benchmarks.pages import other_settings
+from benchmarks.pages.other_settings import GRIDS
+from tests.support.notes import words
+from tests.support.training import SHORT_TRAINING, SMALL_PARAMS
+
+MAX_LOSS = 10.0  # in percent
+
+
+@pytest.mark.parametrize(
+    ("name", "params", "agent", "holds"),
+    [
+        ("vm", {"n_pms": 6, "objective": "cpu:8"}, "two_stage", True),
+        ("vm", {"n_pms": 6, "objective": "empty"}, "vmr2l", False),
+        ("storage", {"accounting": "background"}, "two_stage", True),
+        ("storage", {"accounting": "free_evictions"}, "two_stage", False),
+        ("storage", {"loop": "open"}, "two_stage", False),
+        ("task", {"horizon": 25}, "two_stage", True),
+        ("task/members", {"horizon": 80}, "members", True),
+        ("task/members", {"horizon": 25}, "members", False),
+        ("task/members", {"n_tasks": 100}, "members", False),
+        ("task/members", {"speed": 0.3}, "members", False),
+        ("task/members", {"preset": "material"}, "members", False),
+        ("task/members", {"source": "varied"}, "members", False),
+    ],
+)
+def test_an_agent_joins_unasked_only_where_it_holds_and_on_request_anywhere(name, params, agent, holds):
+    problem = allocenv.make_problem(name, **params)
+    available = available_baselines(problem, problem.validation_instances(1))
+
+    def plays(against):
+        return agent in choose_baselines(problem, available, against).values()
+
+    assert plays(MAIN) == plays(FOR_VERDICT) == holds
+    assert all(map(plays, (agent, f"main,{agent}", "pretrained", "main,pretrained")))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("against", ["main", "main,members"])
+def test_a_table_says_how_to_add_the_agent_that_it_has_left_out(against):
+    results = allocenv.evaluate("task/members", against=against, limit=1, horizon=25, progress=False)
+
+    assert ("--against main,members" in words(results.notes)) == ("members" not in results.methods)
+    assert ("members" in results.methods) == (against != "main")
+
+
+def test_the_page_shows_the_stored_grid():
+    assert other_settings.table() in other_settings.PAGE.read_text("utf-8")
+
+
+@pytest.mark.parametrize("name", GRIDS)
+def test_no_default_table_of_the_grid_plays_an_agent_that_is_far_behind(name):
+    outcomes = other_settings.stored_outcomes()[name]
+
+    for label, params in GRIDS[name].settings():
+        lead, _ = outcomes[label]["leads"].get(other_settings.default_agent(GRIDS[name], params), (0.0, 0.0))
+        assert lead >= -MAX_LOSS, label
+
+
+@pytest.mark.slow
+def test_the_stored_grid_is_that_of_the_present_agent_for_task():
+    grid = GRIDS["task"]
+    stored = other_settings.stored_outcomes()["task"]["horizon=25"]
+
+    found = other_settings.measure(grid, {"horizon": 25})
+
+    assert found["leads"] == {agent: pytest.approx(lead, abs=0.3) for agent, lead in stored["leads"].items()}
+
+
+@pytest.fixture(scope="module")
+def fine_tuned_run(tmp_path_factory):
+    overrides = SHORT_TRAINING | SMALL_PARAMS["task"]
+    out = tmp_path_factory.mktemp("runs")
+    return Path(allocenv.train("task", init="task_two_stage", overrides=overrides, out=out, progress=False))
+
+
+def start_row(run):
+    results = allocenv.evaluate("task", {"mine": run}, against=FOR_VERDICT, limit=2, progress=False)
+    return results.checkpoints["mine"][0].start_row
+
+
+@pytest.mark.slow
+def test_a_run_is_compared_with_the_pretrained_agent_from_which_it_started(fine_tuned_run):
+    assert start_row(fine_tuned_run) == "pretrained"
+
+
+@pytest.mark.slow
+def test_a_run_that_began_before_the_agent_was_replaced_resumes_and_has_no_start_in_tables(fine_tuned_run, tmp_path):
+    run = shutil.copytree(fine_tuned_run, tmp_path / "run")
+    manifest = json.loads((run / "run.json").read_text())
+    manifest["sessions"][0]["versions"]["allocenv"] = "0.16.0"
+    del manifest["checksum"]
+    (run / "run.json").write_text(json.dumps(manifest))
+    assert start_row(run) == ""
+
+    step = allocenv.load(run / "checkpoints" / "last").checkpoint.step
+    allocenv.train(run, overrides={"train.total_steps": 2 * step}, progress=False)
+
+    assert allocenv.load(run / "checkpoints" / "last").checkpoint.step >= 2 * step
+    assert start_row(run / "checkpoints" / "last") == ""
