@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 
 import allocenv
+from allocenv.problems.environment_ids import environment_id_of, is_other_version, recorded_id
 from tests.upgrade.specimens import VERSIONS, entries_of, opened
 
 pytestmark = pytest.mark.slow
@@ -25,6 +26,26 @@ def approximately(expected):
     return pytest.approx(expected, **TOLERANCE) if isinstance(expected, float) else expected
 
 
+def has_risen(entry):
+    """Return whether a stored run or set is from an earlier version of its environment."""
+    if entry["function"] in ("run", "resumed"):
+        record = allocenv.load(entry["arguments"][0]).training_record
+        return is_other_version(record.environment, record.config.environment)
+    if entry["function"] == "instance_set":
+        problem, _, _, params = entry["arguments"]
+        present = environment_id_of(allocenv.make_problem(problem, **params))
+        return is_other_version(recorded_id(None, present), present)  # a set records no id
+    return False
+
+
+def without_dynamics(entry, result):
+    """Replace the figures that a new id may alter by whether they are sound."""
+    if entry["function"] == "resumed":  # it ends with a rollout, whose length depends on the episodes
+        _, total_steps = entry["arguments"]
+        return result | {"step": result["step"] >= total_steps, "change": result["change"][0] > 0}
+    return result | {"objectives": np.isfinite(result["objectives"]).tolist()}
+
+
 @pytest.fixture
 def outcomes(enter):
     """A function that opens the specimens of a kind. It returns what is found now and what was found then, by name."""
@@ -35,7 +56,9 @@ def outcomes(enter):
             if kind in entries_of(version):
                 enter(version)
             for name, entry in entries_of(version).get(kind, {}).items():
-                found[version, name], expected[version, name] = opened(entry), entry["result"]
+                is_exempt = has_risen(entry)  # before a run resumes, which renews its id
+                for results, result in ((found, opened(entry)), (expected, entry["result"])):
+                    results[version, name] = without_dynamics(entry, result) if is_exempt else result
 
         assert found
         return found, expected
@@ -59,7 +82,7 @@ def test_runs_play_as_they_did(assert_unchanged):
 def test_runs_resume_to_the_weights_that_their_own_version_reached(outcomes):
     found, expected = outcomes("runs_resume")
 
-    for result in expected.values():
+    for result in (result for result in expected.values() if isinstance(result["change"], list)):
         distance, direction = result["change"]
         result["change"] = [
             pytest.approx(distance, rel=DISTANCE_TOLERANCE),
