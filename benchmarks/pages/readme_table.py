@@ -4,6 +4,7 @@ python -m benchmarks.pages.readme_table                      # write them from t
 python -m benchmarks.pages.readme_table FOLDER [PROBLEM...]  # first train and evaluate, for over an hour
 
 The runs have the default configs and fresh seeds. A run that is already in the folder is not repeated.
+With `--agent`, only that agent is measured again, on the stored seeds.
 """
 
 import argparse
@@ -50,20 +51,19 @@ PROBLEMS = {
 }
 
 
-def measure(problem: str, folder: Path, processes: int | None) -> dict[str, Any]:
-    """Train all seeds of both agents, and return the figures of their evaluation."""
-    commit = provenance()["commit"]
-    first_seed = fresh_seeds(commit, 1)[0]
-
+def measure(
+    problem: str, n_seeds_by_agent: dict[str, int], first_seed: int, folder: Path, processes: int | None
+) -> dict[str, Any]:
+    """Train all seeds of the agents, and return the figures of their evaluation."""
     runs = {}
-    for agent, n_seeds in N_SEEDS.items():
+    for agent, n_seeds in n_seeds_by_agent.items():
         result = allocenv.train(f"{problem}/{agent}", seed=first_seed, seeds=n_seeds, out=folder, processes=processes)
         runs[agent] = [run.folder for run in result.runs]
 
     results = allocenv.evaluate(problem, runs, processes=processes)
     natural = results.objective_label.natural
     return {
-        "commit": commit,
+        "commit": provenance()["commit"],
         "first_seed": first_seed,
         "n_instances": len(results.labels),
         "higher_is_better": results.higher_is_better,
@@ -75,6 +75,14 @@ def measure(problem: str, folder: Path, processes: int | None) -> dict[str, Any]
         "differences": {summary.method: [*summary.difference] for summary in summarize(results)},
         "verdicts": {summary.method: summary.verdict for summary in summarize(results)},
     }
+
+
+def with_agent_measured(figures: dict[str, Any], agent: str, new_figures: dict[str, Any]) -> dict[str, Any]:
+    """Return a problem's figures, with those of one agent taken from a new measurement."""
+    by_method = {
+        key: figures[key] | {agent: new_figures[key][agent]} for key in ("objectives", "differences", "verdicts")
+    }
+    return figures | by_method | {f"commit of {agent}": new_figures["commit"]}
 
 
 def tables() -> dict[tuple[Path, str], str]:
@@ -155,11 +163,18 @@ def main() -> None:
     parser.add_argument("folder", nargs="?", type=Path, help="the folder of the runs")
     parser.add_argument("problems", nargs="*", metavar="PROBLEM", help=f"default: {', '.join(PROBLEMS)}")
     parser.add_argument("--processes", type=int, help="the runs at once")
+    parser.add_argument("--agent", choices=N_SEEDS, help="default: both")
     arguments = parser.parse_args()
 
     for problem in (arguments.problems or PROBLEMS) if arguments.folder else ():
-        figures = measure(problem, arguments.folder, arguments.processes)
         stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8")) if FIGURES_FILE.exists() else {}
+        if agent := arguments.agent:
+            first_seed = stored[problem]["first_seed"]
+            new_figures = measure(problem, {agent: N_SEEDS[agent]}, first_seed, arguments.folder, arguments.processes)
+            figures = with_agent_measured(stored[problem], agent, new_figures)
+        else:
+            (first_seed,) = fresh_seeds(provenance()["commit"], 1)
+            figures = measure(problem, N_SEEDS, first_seed, arguments.folder, arguments.processes)
         write_atomically(FIGURES_FILE, json.dumps(stored | {problem: figures}, indent=1) + "\n")
 
     if not arguments.problems:
