@@ -73,6 +73,7 @@ NAVIGATION = {
         "docs/results/classical",
         "docs/results/sb3",
         "docs/results/other_settings",
+        "docs/results/speed",
         *(f"{TITLES[name]} <docs/results/{name}>" for name in REGISTRY if "/" not in name),
         "Notebook: the papers <notebooks/07_reproduce_the_papers>",
         "Scripts behind the figures <benchmarks/README>",

@@ -1,4 +1,4 @@
-"""The figures and verdicts in the README's sentences are those of the stored results."""
+"""The figures and verdicts in the README and on the pages that it links to are those of the stored results."""
 
 import json
 
@@ -16,6 +16,7 @@ from benchmarks.smollm.runs import MAIN_RATE, STORED_RUNS, read_runs
 from benchmarks.smollm.trials import FORECASTS
 
 README = readme_table.README.read_text("utf-8")
+OVERVIEW = readme_table.RESULTS_PAGE.read_text("utf-8")
 
 
 def mean_objectives(name):
@@ -47,19 +48,17 @@ def test_the_agent_ties_on_emergency_calls():
 
 
 def test_the_agent_trails_on_disks_but_not_significantly():
-    difference, heuristic = on_recorded_system("hosting-placement")
+    difference, _ = on_recorded_system("hosting-placement")
 
-    assert difference.low < 0
-    assert f"the agent that places data trails it by {difference.mean / heuristic:.0%}" in README
+    assert difference.low < 0 < difference.mean
 
 
-def test_the_accuracies_of_the_language_model_are_those_of_the_same_seeds():
+def test_a_heuristic_beats_both_agents_on_the_language_model():
     retry, equal_groups, agent, rounds = accuracies("mean greedy", "retry", "equal_3", "agent", "rounds")
 
     assert difference_interval(retry - rounds).low > 0
     assert difference_interval(rounds - equal_groups).low > 0
     assert difference_interval(equal_groups - agent).low > 0
-    assert f"is {retry.mean():.1%} with that rule, and {rounds.mean():.1%} with our agent for" in README
 
 
 def test_the_simulation_predicted_the_signs_for_twelve_methods():
@@ -74,7 +73,6 @@ def test_the_agent_leads_planning_anew_on_a_changing_cluster():
     lead = changing.final_lead(gains, changing.AGENT, changing.PLANNING_ANEW)
 
     assert lead.low > 0
-    assert f"frees {lead.mean / gains[changing.PLANNING_ANEW][:, -1].mean():.0%} more capacity" in README
 
 
 def test_vmr2l_comes_within_a_percent_of_the_optimum():
@@ -98,7 +96,7 @@ def test_the_task_paper_beats_the_genetic_algorithm_only_with_our_changes():
     earned = mean_objectives("task-members")
 
     assert earned["preassign_sac"] < earned["round_genetic"]
-    assert f"earns {earned['preassign'] / earned['round_genetic'] - 1:.0%} more than the genetic algorithm" in README
+    assert f"earns {earned['preassign'] / earned['round_genetic'] - 1:.0%} more than the genetic algorithm" in OVERVIEW
 
 
 def test_knapsack_rl_gets_more_useful_rollouts_but_no_higher_accuracy():

@@ -21,7 +21,7 @@ def default_portfolio(problem: Problem) -> dict[str, SolverSpec]:
 
 def portfolio_with(agent: Agent, problem: Problem) -> Mapping[str, SolverSpec]:
     """Return the default portfolio, led by the agent. If the agent does not fit the problem, warn and leave it out."""
-    from allocenv.agents.solvers.episodes import planning_solver  # imports torch
+    from allocenv.agents.solvers.episodes import planning_solver  # slow to import
 
     try:
         solver = planning_solver(agent, problem)

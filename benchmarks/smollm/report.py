@@ -89,13 +89,12 @@ class Comparison:
 
     def footer(self) -> str:
         """Return the command, the seeds and the meaning of the intervals."""
-        runs = [Run(method, self.rate, seed) for method in self.methods for seed in self.seeds]
-        commits = sorted({str(self.outcomes[run].commit)[:8] for run in runs})
         methods = "" if self.methods == METHODS_BY_RATE[self.rate] else f" --methods {' '.join(self.methods)}"
         options = f"{methods} --rates {self.rate:g} --seeds {{{self.seeds[0]}..{self.seeds[-1]}}}"
         return (
-            f"At commit {' and '.join(commits)}: `python -m benchmarks.smollm.run out/smollm{options}`; {MODEL} on "
+            f"`python -m benchmarks.smollm.run out/smollm{options}`; {MODEL} on "
             f"generated arithmetic; {N_STEPS * ROLLOUTS_PER_STEP:,} rollouts for each run; {len(self.seeds)} seeds. "
+            "`benchmarks/smollm/runs.jsonl` has every run, with its commit. "
             "± is the paired 95% confidence interval (Student's t)."
         )
 

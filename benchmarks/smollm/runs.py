@@ -24,7 +24,7 @@ METHODS_BY_RATE = {
         "retry_one_source",
         "rounds",
         "tuned_retry",
-        "allocator",
+        "value_per_token",
         "agent",
         "mopps",
         "greso",
@@ -33,10 +33,10 @@ METHODS_BY_RATE = {
         "dapo",
         "oracle_rates",
     ),
-    LOW_RATE: ("equal_8", "equal_3", "retry", "allocator"),
+    LOW_RATE: ("equal_8", "equal_3", "retry", "value_per_token"),
 }
 #: `Allocator` no longer has the rule `value_per_token` or an agent. Their runs repeat only at their stored commits.
-DELETED_METHODS = ("allocator", "agent")
+DELETED_METHODS = ("value_per_token", "agent")
 MAIN_METHODS = ("equal_3", "retry", "rounds")  # these get twice as many seeds at the main rate
 
 

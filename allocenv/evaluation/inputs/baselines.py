@@ -151,7 +151,7 @@ def pretrained_start(agent: Agent) -> str | None:
     if record is None or card is None or agent.checkpoint is None or record.origin is None:
         return None
 
-    from allocenv.agents.training.run_dir import session_of  # imports torch, as loading the run has done
+    from allocenv.agents.training.run_dir import session_of  # slow to import
 
     is_new_enough = _version_of(session_of(record.origin, step=0)) >= _version_of(card["trained_with"])
     return record.config.init if is_new_enough else None

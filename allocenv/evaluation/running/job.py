@@ -144,7 +144,7 @@ class EvaluationJob:
         if not self.agents:
             return {}
 
-        from allocenv.agents.loading.summarizing import summarize_training  # imports torch
+        from allocenv.agents.loading.summarizing import summarize_training  # slow to import
 
         own_agents = {name: runs for name, runs in self.agents.items() if not runs[0].is_initial}
         summaries = {name: tuple(filter(None, map(summarize_training, runs))) for name, runs in own_agents.items()}
@@ -297,7 +297,7 @@ class EvaluationJob:
 
     def agent_methods(self) -> dict[str, Method]:
         """Return a deterministic method for each agent and, on request, its searches."""
-        from allocenv.agents.solvers.episodes import (  # imports torch
+        from allocenv.agents.solvers.episodes import (  # slow to import
             batch_solver,
             beam_solver,
             episode_solver,

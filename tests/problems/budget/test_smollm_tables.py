@@ -80,7 +80,7 @@ def test_differences_are_paired_over_the_seeds_that_all_methods_have():
         for seed in range(4)
         for index, method in enumerate(METHODS_BY_RATE[LOW_RATE])
     }
-    del outcomes[Run("allocator", LOW_RATE, 3)]
+    del outcomes[Run("value_per_token", LOW_RATE, 3)]
     comparison = report.Comparison(outcomes, LOW_RATE)
 
     assert comparison.seeds == [0, 1, 2]
