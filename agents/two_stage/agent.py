@@ -40,8 +40,8 @@ from allocenv.agents.two_stage.graph.base_network import BaseGraphNetwork
 from allocenv.agents.two_stage.graph.network import GraphNetwork
 from allocenv.agents.two_stage.graph.rollouts import GraphActorCritic, GraphBuffer, GraphVecEnv
 from allocenv.agents.two_stage.network import TwoStageNetwork
-from allocenv.agents.two_stage.networks import TREE, find_network, reads_graph
-from allocenv.agents.two_stage.params import TwoStageParams, TwoStageSettings
+from allocenv.agents.two_stage.networks import find_network, reads_graph
+from allocenv.agents.two_stage.params import TREE, TwoStageParams, TwoStageSettings
 from allocenv.agents.two_stage.policy import StepInputs, TwoStageActorCritic, TwoStageBuffer
 from allocenv.agents.two_stage.recipe import SEARCH, with_fitting_groups, with_recipe
 from allocenv.checker.definition import check_definition

@@ -1,11 +1,10 @@
 """The networks that `agent_params.network` can name. Their modules import torch, and so are imported lazily."""
 
 from allocenv.agents.config import RunConfig
+from allocenv.agents.two_stage.params import TREE
 from allocenv.utils.code.imports import import_subclass, is_import_path
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import UserError
-
-TREE = "tree"
 
 
 def find_network(name: str) -> type:

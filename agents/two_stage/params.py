@@ -7,9 +7,9 @@ from msgspec import Meta
 
 from allocenv.agents.config.bounds import Coefficient, Size, UnitInterval
 from allocenv.agents.sb3.params import PPOParams, SB3Settings
-from allocenv.agents.two_stage.networks import TREE
 from allocenv.utils.errors import FieldError
 
+TREE = "tree"  # the default network
 DEFAULT_N_QUERIES = 4
 
 
