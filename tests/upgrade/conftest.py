@@ -3,6 +3,8 @@ import sys
 
 import pytest
 
+from allocenv.utils.code.provenance import library_version
+from tests.support.versions import feign_later_version
 from tests.upgrade.specimens import SPECIMENS
 
 
@@ -12,6 +14,8 @@ def enter(tmp_path, monkeypatch):
 
     def enter(version):
         monkeypatch.chdir(shutil.copytree(SPECIMENS / version, tmp_path / version))
+        if version == library_version():  # otherwise, any edit to a clone would stop these runs from resuming
+            feign_later_version(monkeypatch)
 
     monkeypatch.setattr(sys, "path", list(sys.path))  # loading a user's problem adds the working folder
     monkeypatch.setattr("allocenv.utils.processes.workers.usable_cores", lambda: 1)

@@ -2,7 +2,6 @@
 
 import json
 import shutil
-import sys
 from pathlib import Path
 
 import numpy as np
@@ -19,10 +18,10 @@ from allocenv.evaluation.inputs.grouping import load_agent_groups
 from allocenv.problems.registry import REGISTRY
 from allocenv.tools.missions.current import read_current_plan
 from allocenv.tools.vm.output.files import read_plan
-from allocenv.utils.code.provenance import library_version
 from allocenv.utils.code.source_files import imported_files
 from allocenv.utils.migrations import NewerFormatError
 from tests.support.training import SHORT_TRAINING, SMALL_PARAMS, assert_same_weights
+from tests.support.versions import feign_later_version
 from tests.upgrade.specimens import SPECIMENS
 
 pytestmark = pytest.mark.slow
@@ -47,9 +46,7 @@ def upgrade(monkeypatch):
 
         monkeypatch.setattr(run_code, "imported_files", changed_files)
         monkeypatch.setattr(run_code, "_first_hashes", {})
-        for name, module in list(sys.modules.items()):
-            if name.startswith("allocenv.") and vars(module).get("library_version") is library_version:
-                monkeypatch.setattr(module, "library_version", lambda: "99.0")
+        feign_later_version(monkeypatch)
 
         if raises_id:
             monkeypatch.setitem(REGISTRY, "voting", REGISTRY["voting"]._replace(env_name=LATER_ID))
