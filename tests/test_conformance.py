@@ -243,6 +243,10 @@ def test_all_configs_of_an_environment_validate_as_evaluate_does_by_default(name
     for config_name in configs_for_problem(name):
         config = RunConfig.load(config_name)
 
+        if config_name == "task/varied":  # its days differ so much that it needs more of them
+            assert config.params == {"source": "varied"}
+            continue
+
         assert config.train.n_eval_episodes is None, config_name
         if config_name not in TASK_CONFIGS.values():  # those validate on their tasks, as test_task_configs.py checks
             assert config.params in environments or config.params == OTHER_SETTINGS.get(config_name), config_name
@@ -373,7 +377,7 @@ def test_evaluate_plays_the_main_baselines_on_a_generated_file(name, generated_f
     problem = allocenv.make_problem(name)
     baselines = spec_of(problem).report.baselines(problem)
     further_methods = {*baselines.rivals, *baselines.also_shown}  # rivals play on a user's data
-    expected = {*baselines._replace(rivals=None, also_shown=None), *further_methods} - {None}
+    expected = {*baselines._replace(rivals=None, also_shown=None, pretrained_holds=None), *further_methods} - {None}
     assert set(read_results(tmp_path / "results").methods) == expected
     assert f"{generated_file} (user-supplied data)" in " ".join(out.split())
     assert max(len(line) for line in out.splitlines() if "─" in line) <= 100
