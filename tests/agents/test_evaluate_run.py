@@ -10,6 +10,7 @@ import allocenv
 from allocenv.agents.config import RunConfig
 from allocenv.agents.data.training_data import RunData
 from allocenv.agents.files.runs import CONFIG_FILE, CheckpointInfo, place_of
+from allocenv.agents.files.step_unit import DECISIONS, StepUnit
 from allocenv.agents.training.loop import QUIET, Scoring, train
 from allocenv.agents.training.run_dir import last_weights
 from allocenv.evaluation.files.result_files import read_results
@@ -69,13 +70,14 @@ def test_an_unfinished_run_gets_a_warning_but_is_ranked(train_run):
         "code": allocenv.load(run).checkpoint.code,
         "last_weights": last_weights(run),
         "run": "mine",
+        "unit": StepUnit(DECISIONS, per_step=0.5),
         "settings": allocenv.load(run).config.shown_settings,
     }
     assert results.checkpoints == {
         "mine@last": (CheckpointInfo(is_best=False, step=16, last_step=16, total_steps=64, **origin),),
         "best": (CheckpointInfo(is_best=True, step=0, last_step=16, total_steps=64, **origin),),
     }
-    assert "Warning: best: its run is unfinished, at step 16 of 64." in str(results)
+    assert "Warning: best: its run is unfinished, at 8 of 32 decisions." in str(results)
     assert results.to_pandas().valid.all()
     assert pickle.loads(pickle.dumps(allocenv.load(run))).checkpoint == results.checkpoints["best"][0]
 

@@ -52,7 +52,7 @@ def test_a_run_is_evaluated_beside_a_baseline(cli, tmp_path):
 
     table = (tmp_path / "out" / "table.md").read_text("utf-8")
     assert "| run | yours | " in table
-    assert "the last checkpoint of run (step 16)" in " ".join(table.split())
+    assert "the last checkpoint of run (after 16 steps)" in " ".join(table.split())  # no validation counted decisions
     assert "| greedy | " in table
     assert "ILLEGAL" not in table
 

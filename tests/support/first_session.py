@@ -32,7 +32,7 @@ def train_and_evaluate(agent: str, folder: Path) -> None:
     training = f'allocenv train vm/{agent} {SMALL} --set name={agent}-seed0 --out "{RUNS}"'
     run(f"{training} --steps {FIRST_STEPS}", folder)
     output = run(f"{training} --steps {TOTAL_STEPS}", folder)
-    assert "resumed at step" in output
+    assert "is resumed after" in output
 
     suggested_command = output.partition("Next: ")[2].strip()
     output = run(f"{suggested_command} --against greedy,look_ahead --limit 3 --seconds 0.05 --out {agent}", folder)

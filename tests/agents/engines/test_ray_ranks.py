@@ -97,5 +97,5 @@ def test_a_training_outlives_a_worker_and_a_node(cluster, fault_file, tmp_path, 
     messages = capsys.readouterr().err
     assert messages.count("The 3 shards run in 2 processes.") == 2
     assert "take turns in one process" in messages
-    assert messages.count("resumed at step") == log.text.count("a worker or a node was lost") >= 2
+    assert messages.count("is resumed after") == log.text.count("a worker or a node was lost") >= 2
     assert_same_weights(run, local_run)

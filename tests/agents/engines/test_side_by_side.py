@@ -160,7 +160,7 @@ def test_one_signal_saves_all_running_seeds_which_then_resume_exactly(tiny_file,
 
     steps = [read_header(Checkpoints(run / "checkpoints").find("last")).step for run in runs_in("runs")]
     assert (driver.returncode, len(steps)) == (130, 2), err
-    assert all(f"Stopped at step {step:,}." in err for step in steps)
+    assert all(f"Stopped after {step // 2:,} decisions." in err for step in steps)  # each takes two steps
 
     options = ("--steps", max(steps) + 32, "--no-progress")
     succeeds(*arguments, 2, *options)

@@ -123,7 +123,7 @@ def test_a_command_on_many_cores_has_a_rank_for_each_shard_and_stops_in_order(tm
 
     assert process.returncode == 130
     assert "The 3 shards run in 3 processes." in messages
-    assert "Stopped at step" in messages
+    assert "Stopped after" in messages
     assert not any(worker.is_running() for worker in workers)
 
     train(config, run, display=QUIET)

@@ -76,7 +76,7 @@ def test_no_magnitude_of_a_cost_stands_for_an_invalid_episode():
     [
         ([1.0], [1.03125], 16, ""),
         ([1.0], [1.0], 16, ""),  # the last checkpoint needs no explanation
-        (DIFFICULTY, DIFFICULTY + NOISE + 1, 0, "of step 0, which is better than the last"),
+        (DIFFICULTY, DIFFICULTY + NOISE + 1, 0, "after 0 decisions, which is better than the last"),
     ],
 )
 def test_load_the_messages_and_tensorboard_agree_on_the_choice(first, last, step, message, tiny, tmp_path, capsys):
@@ -84,7 +84,7 @@ def test_load_the_messages_and_tensorboard_agree_on_the_choice(first, last, step
 
     assert allocenv.load(tmp_path).checkpoint.step == step
     last_line = capsys.readouterr().err.splitlines()[-1]
-    assert message in last_line if message else last_line == "vm  0% of 16 steps"
+    assert message in last_line if message else last_line == "vm  0% of 8 decisions"
     assert read_scalars(tmp_path, "summary")[-1].value == np.mean(last if step else first)
     assert allocenv.load(tmp_path / "checkpoints" / "step-0000000000").checkpoint.step == 0
 

@@ -219,7 +219,7 @@ def test_a_run_that_lost_its_checkpoints_restarts_only_on_request(tiny, evaluate
     train(config, tmp_path, scoring=Scoring(evaluate_fn=evaluate_fn), display=QUIET)
     shutil.rmtree(tmp_path / "checkpoints")
 
-    with pytest.raises(CheckpointError, match=r"had reached step 32 \(to restart from step 0, pass --no-resume"):
+    with pytest.raises(CheckpointError, match=r"had taken 16 decisions \(to restart it, pass --no-resume"):
         train(config, tmp_path, scoring=Scoring(evaluate_fn=evaluate_fn), display=QUIET)
 
     assert (tmp_path / "results.json").is_file()
@@ -278,4 +278,4 @@ def test_a_run_that_stops_before_it_is_validated_again_is_not_loaded_with_its_in
 
     best, last = (TrainedAgent.from_run(tmp_path, which).weights for which in ("best", "last"))
     torch.testing.assert_close(best, last, rtol=0, atol=0)
-    assert "the run's agent has the weights of step 16." in capsys.readouterr().err
+    assert "the run's agent has the weights after 8 decisions." in capsys.readouterr().err

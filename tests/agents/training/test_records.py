@@ -44,7 +44,7 @@ def test_repeating_a_finished_run_changes_nothing(cli, options):
 def test_fewer_steps_than_the_run_has_taken_are_refused(fails):
     before = all_files()
 
-    assert "already taken 8 steps, and you asked for 2" in fails(*TRAIN, "--set", "train.total_steps=2")
+    assert "already taken 8 decisions, and you asked for 2" in fails(*TRAIN, "--set", "train.total_steps=2")
     assert all_files() == before
 
 
