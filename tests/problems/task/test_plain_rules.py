@@ -324,15 +324,19 @@ def test_fine_tuning_plays_whole_days(caplog):
     assert "step_limit" not in caplog.text
 
 
-@pytest.mark.parametrize(("agent", "needed_steps"), [("two_stage", 4 * 121), ("maskable_ppo", 2 * 4 * 121)])
+@pytest.mark.parametrize(("agent", "n_envs", "steps_per_decision"), [("two_stage", 4, 1), ("maskable_ppo", 2, 2)])
 @pytest.mark.parametrize("is_short", [True, False])
-def test_a_training_that_ends_before_a_day_does_says_how_many_steps_it_needs(agent, needed_steps, is_short, caplog):
-    overrides = {"source": write_busy_day(0), "train.n_envs": 4, "train.total_steps": needed_steps - is_short}
+def test_a_training_that_ends_before_a_day_does_says_how_many_steps_it_needs(
+    agent, n_envs, steps_per_decision, is_short, caplog
+):
+    n_decisions = n_envs * 121
+    n_steps = n_decisions * steps_per_decision - is_short
+    overrides = {"source": write_busy_day(0), "train.n_envs": n_envs, "train.total_steps": n_steps}
     config = RunConfig.load(f"task/{agent}", overrides)
 
     dry_run(config, config.make_problem(), is_resumed=False, build_agent_fn=build_agent)
 
-    assert (f"--steps {needed_steps}." in caplog.text) == ("evening" in caplog.text) == is_short
+    assert (f"--steps {n_decisions}." in caplog.text) == ("evening" in caplog.text) == is_short
 
 
 # Teams
