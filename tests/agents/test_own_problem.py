@@ -154,7 +154,7 @@ def test_a_run_is_evaluated_and_compared_on_the_problem_and_its_subclass(run, pa
     latex = Path("table.tex").read_text()
     assert latex.count(r"\begin{tabular}") == 2
     assert latex.startswith(f"% {PACKING}: bins used ↓, on 2 instances")
-    assert "\nfirst\\_fit &  & $" in latex
+    assert "\nfirst\\_fit &  &  & $" in latex  # it has neither seeds nor decisions
 
 
 @pytest.mark.wall_clock

@@ -100,7 +100,7 @@ def test_the_command_prints_one_table_and_its_report_opens_with_that(runs, succe
     out = succeeds("evaluate", runs, *QUICK_OPTIONS, "--out", "out")
 
     assert out.count("vs. heuristic") == out.count("95%") == 1
-    assert len(re.findall(r"^(?:budget|storage|vm)\S* .*ppo.*%", out, re.M)) == 5
+    assert len(re.findall(r"^(?:budget|storage|vm)\S* .*ppo.*(?:%|equal)", out, re.M)) == 5
     assert "Use " not in out
 
     _, *arguments = shlex.split(out.rpartition("Charts and details: ")[2])

@@ -417,10 +417,13 @@ def test_the_pretrained_agent_does_not_keep_tasks_waiting(params):
 
 
 @pytest.mark.slow
-def test_the_pretrained_members_agent_gets_a_warning_on_a_file():
+def test_the_pretrained_members_agent_plays_a_file_only_on_request():
     write_day([{}], [{}])
 
-    assert "members was trained to form teams on the preset rbf" in notes(evaluate("days", "members", "task/members"))
+    by_default, on_request = (evaluate("days", against, "task/members") for against in ("main", "main,members"))
+
+    assert set(on_request.methods) - set(by_default.methods) == {"members"}
+    assert "--against main,members adds it" in notes(by_default)
 
 
 # The bound

@@ -66,7 +66,7 @@ def test_fractions_are_read_in_thousandths_and_tasks_are_sorted_by_arrival(write
         (with_task(needs=[]), r"tasks\[0\], needs: found \[\]"),
         (with_task(deadline=100), r"tasks\[0\], deadline: found 100.*`task` supports"),
         (with_task(value=None), r"tasks\[0\], value: found None"),
-        ({"tasks": []}, rr"tasks: found \[\]"),
+        ({"tasks": []}, r"tasks: found \[\]"),
         ({"slots": 0}, r"slots: found 0"),
         ({"slots": "two"}, r"slots: found 'two'"),
         ({"horizon": 0}, r"horizon: found 0.0, expected a time above 0"),
