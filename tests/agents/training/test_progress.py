@@ -35,7 +35,7 @@ def test_a_run_ends_with_its_result_and_the_next_command(cli, tiny_file):
     _, out, err = cli("train", tiny_file(total_steps=16, n_eval_episodes=1), "--processes", 1)
 
     result, ending = out.splitlines()
-    assert re.fullmatch(r"vm  16 decisions  fragment rate [\d.]+ → [\d.]+ \(heuristic: [\d.]+\)", result)
+    assert re.fullmatch(r"vm  8 decisions  fragment rate [\d.]+ → [\d.]+ \(heuristic: [\d.]+\)", result)
     assert ending == "Saved in runs/vm/ppo/default. Next: allocenv evaluate runs"
     assert "http://localhost:6006/?smoothing=0&runColorGroup=" in err
 
@@ -46,5 +46,5 @@ def test_each_of_several_runs_gets_a_line_at_its_start_and_at_its_end(cli, tiny_
 
     lines = [line.partition("  ")[2] for line in err.splitlines() if line.startswith("vm ")]
     assert len(lines) == 4
-    assert lines[::2] == 2 * ["0% of 16 decisions"]
+    assert lines[::2] == 2 * ["0% of 8 decisions"]
     assert all(re.fullmatch(r"done  fragment rate [\d.]+ → [\d.]+ \(heuristic: [\d.]+\)", line) for line in lines[1::2])
