@@ -1,7 +1,7 @@
 """A stand-in for a GPU, for machines without one.
 
-Its tensors claim the device `meta`, and compute on the CPU. As with CUDA, NumPy cannot read them, and an operation that
-mixes them with a tensor on the CPU fails.
+Its tensors claim the device `meta`, and compute on the CPU. As with CUDA, NumPy can read only a copy of them, and an
+operation that mixes them with a tensor on the CPU fails.
 """
 
 import sys
@@ -51,6 +51,12 @@ class DeviceTensor(torch.Tensor):
 
     def tolist(self):
         return self.cpu().tolist()
+
+    def numpy(self, *, force=False):
+        """Copy to the CPU only if forced, as `torch.Tensor.numpy` does for a tensor on a GPU."""
+        if not force:
+            raise TypeError("can't convert a tensor on the device to numpy. Use Tensor.cpu() first.")
+        return self.detach().cpu().numpy()
 
 
 class _Operations(TorchDispatchMode):
