@@ -54,7 +54,7 @@ def follow(page, succeeds):
 
 @pytest.mark.long
 def test_the_guides_run(succeeds, tmp_path, monkeypatch):
-    def train_briefly(config, overrides=None, steps=None, **options):
+    def train_briefly(config, overrides=None, steps=None, **options):  # a page's `steps` would undo the shortening
         return api.train(config, overrides={**(overrides or {}), **SHORT_TRAINING}, **options)
 
     monkeypatch.syspath_prepend(tmp_path)

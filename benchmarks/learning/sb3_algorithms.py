@@ -3,7 +3,7 @@
     python -m benchmarks.learning.sb3_algorithms FOLDER [STEPS]
 
 FOLDER keeps the runs and each finished row, so the same command continues after a stop. Delete a row's file to repeat
-it. STEPS shortens the trainings for a trial, whose table is only printed.
+it. STEPS, in decisions, shortens the trainings for a trial, whose table is only printed.
 """
 
 import logging
@@ -13,7 +13,8 @@ from pathlib import Path
 import allocenv
 from allocenv.core.reporting.differences import format_objective
 from allocenv.evaluation.tables.overview import difference_text, overview_rows
-from allocenv.utils.code.provenance import machine, provenance
+from allocenv.evaluation.tables.trainings import decisions_of
+from allocenv.utils.code.provenance import library_version, machine
 from allocenv.utils.display.escaping import markdown_text
 from allocenv.utils.errors import is_bug, one_line
 from allocenv.utils.files.io import write_atomically
@@ -21,10 +22,12 @@ from benchmarks.pages.marks import ROOT, replace_table
 
 PROBLEMS = ("vm", "storage", "task", "budget")
 AGENTS = ("a2c", "dqn", "ppo")
+COMMAND = "python -m benchmarks.learning.sb3_algorithms FOLDER"
 PAGE = ROOT / "docs" / "results" / "sb3.md"
 
 HEADER = (
-    "| problem | agent | steps | objective | heuristic | vs. heuristic |\n| --- | --- | ---: | ---: | ---: | --- |\n"
+    "| problem | agent | decisions | objective | heuristic | vs. heuristic |\n"
+    "| --- | --- | ---: | ---: | ---: | --- |\n"
 )
 
 _log = logging.getLogger(__name__)
@@ -32,28 +35,28 @@ _log = logging.getLogger(__name__)
 
 def trained_row(problem: str, agent: str, out: Path, steps: int | None) -> str:
     """Train an agent or resume its run, and return its row. A training that fails has a row too."""
-    overrides = {} if steps is None else {"train.total_steps": steps}
     try:
-        run = allocenv.train(f"{problem}/{agent}", overrides=overrides, out=out).best
+        run = allocenv.train(f"{problem}/{agent}", steps=steps, out=out).best
     except Exception as error:
         _log.warning("%s/%s has failed: %s", problem, agent, error, exc_info=is_bug(error))
         cells = [problem, agent, "", "", "", f"failed: {one_line(str(error))}"]
     else:
         direction = "↑" if run.objective.higher_is_better else "↓"
-        cells = [f"{problem} {direction}", agent, f"{run.config.train.total_steps:,}", *result_cells(run.folder)]
+        cells = [f"{problem} {direction}", agent, *result_cells(run.folder)]
     return f"| {' | '.join(cells)} |\n"
 
 
 def result_cells(run: Path) -> list[str]:
-    """Return the objective on the test instances, that of the best rule, and the verdict."""
+    """Return the decisions of the training, the objective on the test instances, the best rule's, and the verdict."""
     results = allocenv.evaluate(run, against="heuristic")
     (row,) = overview_rows(results, results.problem)
+    decisions = f"{decisions_of(results, row.agent.method):,}"
     if not row.agent.legal:
-        return ["", "", "failed: some episodes are invalid"]
+        return [decisions, "", "", "failed: some episodes are invalid"]
 
     objectives = [format_objective(each.objective.mean, results.objective_label) for each in (row.agent, row.reference)]
     remark = "" if allocenv.load(run).checkpoint.step > 0 else "; failed: the initial weights were best"
-    return [*objectives, markdown_text(difference_text(row)) + remark]
+    return [decisions, *objectives, markdown_text(difference_text(row)) + remark]
 
 
 def main(folder: Path, steps: int | None) -> None:
@@ -69,7 +72,7 @@ def main(folder: Path, steps: int | None) -> None:
 
     print(table)
     if steps is None:
-        replace_table(PAGE, "sb3", f"{table}\nMeasured at commit {provenance()['commit'][:8]}; {machine()}.\n")
+        replace_table(PAGE, "sb3", f"{table}\nVersion {library_version()}: `{COMMAND}`; {machine()}.\n")
 
 
 if __name__ == "__main__":
