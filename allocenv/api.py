@@ -18,11 +18,18 @@ from allocenv.agents.engines.options import EngineOptions
 from allocenv.core import Problem
 from allocenv.core.instances.instance_sets import TEST
 from allocenv.core.solving.clock import validate_seconds
-from allocenv.evaluation.inputs.baselines import FOR_VERDICT, MAIN, is_baseline_name, pretrained_starts, split_own_rules
+from allocenv.evaluation.inputs.baselines import (
+    FOR_VERDICT,
+    MAIN,
+    UNASKED,
+    is_baseline_name,
+    pretrained_starts,
+    split_own_rules,
+)
 from allocenv.evaluation.inputs.setting import Instances, choose_setting
 from allocenv.evaluation.inputs.subjects import Subject, find_subjects
 from allocenv.evaluation.inputs.train_results import all_runs, runs_apart
-from allocenv.evaluation.kinds import BEAM, NAIVE, PRETRAINED, SAMPLED
+from allocenv.evaluation.kinds import BEAM, NAIVE, SAMPLED
 from allocenv.evaluation.results import Results, ResultsByProblem
 from allocenv.evaluation.running.folders import folder_beside_runs, folders_in
 from allocenv.evaluation.running.job import EvaluationJob
@@ -315,7 +322,7 @@ def evaluate(
 
     baseline_names, own_rules = split_own_rules(against)
     if asks_for_verdicts and MAIN in baseline_names.split(","):
-        baseline_names += f",{PRETRAINED}"  # its own name, such as `two_stage`, could be taken for the user's run
+        baseline_names += f",{UNASKED}"  # its own name, such as `two_stage`, could be taken for the user's run
 
     rule_groups = {}
     if own_rules:

@@ -77,7 +77,8 @@ def test_every_problem_is_fine_tuned_and_judged_on_data_that_it_has_not_seen(pro
 
     (results,) = result.evaluations.values()
     assert result.best.config.init is not None
-    assert {"pretrained", *results.rules} <= set(results.methods)
+    start = "vmr2l" if problem == "vm" else "pretrained"  # for emptying machines, it plays only as the run's start
+    assert {start, *results.rules} <= set(results.methods)
     assert not results.warnings
     assert not any(results.exposures.values())
     choice = "by the simulation alone, use" if problem == "budget" else "Use"

@@ -41,7 +41,21 @@ def test_an_agent_joins_unasked_only_where_it_holds_and_on_request_anywhere(name
         return agent in choose_baselines(problem, available, against).values()
 
     assert plays(MAIN) == plays(FOR_VERDICT) == holds
-    assert all(map(plays, (agent, f"main,{agent}", "pretrained", "main,pretrained")))
+    assert all(map(plays, (agent, f"main,{agent}", "pretrained", "main,pretrained", "naive,heuristic,pretrained")))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("against", "plays"), [(None, False), ("main", False), ("naive,heuristic,pretrained", True)], ids=str
+)
+def test_beside_an_agent_of_yours_the_unsuited_one_plays_only_if_you_name_it(against, plays):
+    agents = {"mine": lambda obs: obs["action_mask"].argmax()}
+    options = {"limit": 1, "seconds": 0.01, "progress": False}
+
+    results = allocenv.evaluate("storage", agents, against=against, accounting="free", max_requests=200, **options)
+
+    assert bool({"pretrained", "two_stage"} & set(results.methods)) == plays
+    assert ("is left out" in words(results.notes)) == (not plays)
 
 
 @pytest.mark.slow

@@ -30,7 +30,8 @@ from allocenv.utils.errors import ArgumentError, UserError
 
 MAIN = "main"  # in `against`: the naive method, the best rule, the best search and the pretrained agent
 ROLES = (MAIN, kinds.NAIVE, kinds.HEURISTIC, kinds.PRETRAINED)  # in `against`, these stand for methods of each problem
-FOR_VERDICT = ",".join([kinds.NAIVE, kinds.HEURISTIC, kinds.PRETRAINED])  # all that the verdict on an agent needs
+UNASKED = f"unasked {kinds.PRETRAINED}"  # that role if we add it and not the user: the agent plays only where it holds
+FOR_VERDICT = ",".join([kinds.NAIVE, kinds.HEURISTIC, UNASKED])  # all that the verdict on an agent needs
 PUBLISHED_PREFIX = "published_"  # of the rows with results from the literature
 
 KIND_BY_ROLE = {"anytime": kinds.SEARCH, "external": kinds.SEARCH, "exact": kinds.EXACT}
@@ -63,8 +64,8 @@ def choose_baselines(
 ) -> dict[str, str]:
     """Return the baselines that `against` stands for, by the names of their rows. It may include `ROLES`, or be `all`.
 
-    The role `pretrained` gives its row that name, unless the agent's own name is given too. The defaults, `MAIN` and
-    `FOR_VERDICT`, have the pretrained agent only where it holds. `scale_methods` describes `with_rivals`.
+    The role `pretrained` gives its row that name, unless the agent's own name is given too. `MAIN` and `UNASKED` have
+    the pretrained agent only where it holds. `scale_methods` describes `with_rivals`.
 
     Raises:
         UserError: a name is unknown, or its method does not suit the problem's parameters.
@@ -80,8 +81,8 @@ def choose_baselines(
     for name in words:
         if name == MAIN:
             names += [each for each in _main_baselines(problem, available, rules) if each != unsuited]
-        elif against == FOR_VERDICT:
-            names += [each for each in names_by_role[name] if each != unsuited]
+        elif name == UNASKED:
+            names += [each for each in pretrained if each != unsuited]
         elif name in names_by_role and name not in available:
             names += names_by_role[name]
         else:
@@ -98,14 +99,19 @@ def choose_baselines(
     except UserError as error:
         raise ArgumentError(f"{error} The words {', '.join(ROLES)} suit every problem.") from None
 
-    renamed = set(pretrained) - set(words) if kinds.PRETRAINED in words else set()
+    renamed = set(pretrained) - set(words) if has_pretrained_role(against) else set()
     return {kinds.PRETRAINED if name in renamed else name: name for name in chosen}
+
+
+def has_pretrained_role(against: str) -> bool:
+    """Return whether `against` has the role `pretrained`, be it from the user or from us."""
+    return not {kinds.PRETRAINED, UNASKED}.isdisjoint(map(str.strip, against.split(",")))
 
 
 def unsuited_agent(problem: Problem, against: str) -> str | None:
     """Return the pretrained agent that a default in `against` leaves out, because it does not hold on the problem."""
     baselines_for = spec_of(problem).report.baselines
-    is_default = against == FOR_VERDICT or MAIN in map(str.strip, against.split(","))
+    is_default = not {MAIN, UNASKED}.isdisjoint(map(str.strip, against.split(",")))
     if baselines_for is None or not is_default or baselines_for(problem).pretrained_holds:
         return None
     return baselines_for(problem).pretrained

@@ -19,6 +19,7 @@ from allocenv.evaluation import kinds
 from allocenv.evaluation.inputs.baselines import (
     available_baselines,
     choose_baselines,
+    has_pretrained_role,
     kind_of,
     pretrained_start,
     takes_one_pass,
@@ -332,7 +333,7 @@ class EvaluationJob:
         available = available_baselines(problem, [instance for _, instance in self.setting.instances])
 
         name_by_row = choose_baselines(problem, available, self.against, self.setting.with_rivals)
-        if kinds.PRETRAINED in self.against.split(","):  # only a run's own start shows whether fine-tuning has helped
+        if has_pretrained_role(self.against):  # only a run's own start shows whether fine-tuning has helped
             starts = [name for name, spec in available.items() if spec.pretrained in self.pretrained_starts]
             starts = [name for name in starts if kinds.agent_of(name) == name]  # without their searches
             name_by_row |= {name: name for name in starts if name not in name_by_row.values()}
