@@ -114,17 +114,13 @@ def test_a_device_that_is_slow_even_when_idle_is_not_taken_for_overloaded(cli, t
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("mode", "devices", "method", "is_cautioned"),
-    [
-        ("migration", "H,L", "migration", True),
-        ("migration", "H,L", "lru", False),
-        ("migration", "H,M", "migration", False),
-        ("placement", "H,L", "two_stage", False),
-    ],
+    ("mode", "devices", "is_left_out"),
+    [("migration", "H,L", True), ("migration", "H,M", False), ("placement", "H,L", False)],
 )
-def test_the_agent_for_migration_comes_with_a_caution_on_a_hard_disk(cli, trace, mode, devices, method, is_cautioned):
-    out = run_evaluation(cli, trace, "--set", f"mode={mode}", "--set", f"devices={devices}", "--against", method)
-    assert ("with SSDs only, not with a hard disk" in out) == is_cautioned
+def test_the_agent_for_migration_is_left_out_with_a_hard_disk(cli, trace, mode, devices, is_left_out):
+    out = run_evaluation(cli, trace, "--set", f"mode={mode}", "--set", f"devices={devices}", "--against", "main")
+    assert ("--against main,migration adds it" in out) == is_left_out
+    assert ("pretrained" in out.partition("Parameters:")[0]) == (not is_left_out)
 
 
 def test_a_folder_without_traces_is_refused(fails, tmp_path):
