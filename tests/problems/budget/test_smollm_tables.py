@@ -71,7 +71,8 @@ def test_the_simulation_still_gives_each_forecast(sampler):
     gain = difference_interval(-np.array([row.objective for row in rows]) - usual)
 
     # Seven of the forecasts were made on as many other runs, so the errors of two samples add up.
-    assert gain.mean == pytest.approx(trials.FORECASTS[sampler].points, abs=np.sqrt(2) * gain.margin)
+    rounding = 0.05  # the forecasts have one decimal
+    assert gain.mean == pytest.approx(trials.FORECASTS[sampler].points, abs=np.sqrt(2) * gain.margin + rounding)
 
 
 def test_differences_are_paired_over_the_seeds_that_all_methods_have():
