@@ -2,7 +2,7 @@
 
     python -m benchmarks.learning.rounds FOLDER
 
-The runs are kept in FOLDER, and finished ones are reused. Together, they take about half an hour on one core.
+The runs are kept in FOLDER, and finished ones are reused. Together, they take about twenty minutes on one core.
 """
 
 import argparse
