@@ -7,7 +7,8 @@ The value of a page on a device is measured against the slowest one, and comes f
 - A later read saves time. It counts less the further away it is, since the page may have been evicted by then.
   Where evictions are free, far more pages are admitted, and an unused one leaves about ten times as soon. There its
   lifetime is the mean age of the victims of the rule `heat`. With the usual one, pages would be paid for reads that
-  they do not live to see, and would pay too little for their room until then.
+  they do not live to see, and would pay too little for their room until then. If promotions are free too, the
+  lifetime is the geometric mean of the two, which we chose on validation traces.
 - The page would probably be promoted after that read anyway. Then all reads beyond it are worth at most that promotion
   and its room.
 - A write goes to any device without a move, so before it the page is worth only the room that it will need.
@@ -299,7 +300,10 @@ def _lifetime(system: CompiledSystem, history: History, evictions: _Evictions, c
 
     is_victim = _is_victim(evictions, device)
     ages = history.clock[evictions.evicted_at[is_victim]] - clock[is_victim]
-    return float((PRIOR_VICTIMS * usual + ages.sum()) / (PRIOR_VICTIMS + len(ages)))
+    measured = float((PRIOR_VICTIMS * usual + ages.sum()) / (PRIOR_VICTIMS + len(ages)))
+
+    # If all moves are free, the measured lifetime teaches an agent to admit too few pages of real traces.
+    return math.sqrt(usual * measured) if system.accounting == FREE else measured
 
 
 def _is_victim(evictions: _Evictions, device: int) -> BoolArray:
