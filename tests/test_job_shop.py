@@ -7,6 +7,7 @@ import pytest
 
 import allocenv
 from allocenv.examples.job_shop import RULES, JobShop
+from tests.support.notes import words
 from tests.support.paths import DOCS
 
 
@@ -40,6 +41,17 @@ def test_a_file_is_read(tmp_path):
     (tmp_path / "shop.fjs").write_text("2\t2\t1.3\n 2  1 2 7  2 1 3 2 4 \n1 1 1 5\n\n")
 
     assert JobShop().read_instance(tmp_path / "shop.fjs").tolist() == [[[0, 7], [3, 4]], [[5, 0], [0, 0]]]
+
+
+def test_a_folder_with_both_kinds_of_file_is_evaluated_and_its_other_files_are_named(tmp_path):
+    (tmp_path / "a.fjs").write_text("1 2 1\n1 1 2 7\n")
+    (tmp_path / "b.txt").write_text("1 2\n1 5 0 3\n")
+    (tmp_path / "solve.sh").write_text("")
+
+    results = allocenv.evaluate(JobShop(), instances=tmp_path, against="random", progress=False)
+
+    assert [row.objective for row in results.rows] == [7, 8]
+    assert "Not read as data: solve.sh." in words(results.notes)
 
 
 @pytest.mark.slow
