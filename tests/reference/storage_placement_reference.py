@@ -6,7 +6,7 @@ Written from the docstrings of `modes/placement.py`, `observation/placement.py` 
 
 import math
 from functools import cache
-from statistics import fmean, geometric_mean
+from statistics import fmean
 
 from tests.reference.storage_heat_reference import SlowHeat
 from tests.reference.storage_history_reference import TIME_CONSTANTS
@@ -234,8 +234,7 @@ class SlowGains:
         storage = self.rule.storage
         usual = 30 * storage.devices[device].capacity / storage.devices[0].capacity
         ages = [self.history.clock(last_move) - self.history.clock(last_use) for _, last_use, last_move in victims]
-        measured = fmean([usual] * 32 + ages)
-        return {"free_evictions": measured, "free": geometric_mean([usual, measured])}.get(storage.accounting, usual)
+        return fmean([usual] * 32 + ages) if storage.accounting == "free_evictions" else usual
 
     def _mean_cost_us(self, device, victims, eviction_us):
         worths = [self.worth(*victim, device) for victim in victims]

@@ -5,10 +5,10 @@
 The value of a page on a device is measured against the slowest one, and comes from a backward pass over its accesses:
 
 - A later read saves time. It counts less the further away it is, since the page may have been evicted by then.
-  Where evictions are free, far more pages are admitted, and an unused one leaves about ten times as soon. There its
-  lifetime is the mean age of the victims of the rule `heat`. With the usual one, pages would be paid for reads that
-  they do not live to see, and would pay too little for their room until then. If promotions are free too, the
-  lifetime is the geometric mean of the two, which we chose on validation traces.
+  Where only evictions are free, far more pages are admitted, and an unused one leaves about ten times as soon. Its
+  lifetime there is the mean age of the victims of the rule `heat`. With the usual one, pages would be paid for reads
+  that they do not live to see, and would pay too little for their room until then. If all moves are free, a shorter
+  lifetime gains half a percent on synthetic traces, but loses two on real ones, so the usual one stays.
 - The page would probably be promoted after that read anyway. Then all reads beyond it are worth at most that promotion
   and its room.
 - A write goes to any device without a move, so before it the page is worth only the room that it will need.
@@ -46,11 +46,11 @@ from allocenv.problems.storage.simulator.heat_settings import HeatSettings
 from allocenv.problems.storage.simulator.history import SEQUENTIAL_WINDOW, History
 from allocenv.problems.storage.simulator.serving import STAY
 from allocenv.problems.storage.simulator.state import NEVER, State, empty_state, reset_state
-from allocenv.problems.storage.simulator.system import BACKGROUND, CHARGED, FREE, FREE_EVICTIONS, CompiledSystem
+from allocenv.problems.storage.simulator.system import BACKGROUND, CHARGED, FREE_EVICTIONS, CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.problems.storage.simulator.victims import MAX_RUN_PAGES
 
-LIFETIME = 30.0  # the turnovers of a device in which a later saving falls to 1 / e, if evictions take time
+LIFETIME = 30.0  # the turnovers of a device in which a later saving falls to 1 / e; but see `_lifetime`
 SECOND_CHANCE = 0.7  # the probability that a page which is left out would be promoted after its next read
 CROWDING_EXPONENT = 4  # how steeply the costs of a page rise as its device fills
 
@@ -295,15 +295,12 @@ def _discounted(prospects: _Prospects, clock: Array, lifetime: float) -> tuple[A
 def _lifetime(system: CompiledSystem, history: History, evictions: _Evictions, clock: Array, device: int) -> float:
     """Return the turnovers for which an unused page stays on the device. `clock`, [P], has the time of each access."""
     usual = float(LIFETIME * system.capacity[device] / system.capacity[0])
-    if system.accounting not in (FREE, FREE_EVICTIONS):
+    if system.accounting != FREE_EVICTIONS:
         return usual
 
     is_victim = _is_victim(evictions, device)
     ages = history.clock[evictions.evicted_at[is_victim]] - clock[is_victim]
-    measured = float((PRIOR_VICTIMS * usual + ages.sum()) / (PRIOR_VICTIMS + len(ages)))
-
-    # If all moves are free, the measured lifetime teaches an agent to admit too few pages of real traces.
-    return math.sqrt(usual * measured) if system.accounting == FREE else measured
+    return float((PRIOR_VICTIMS * usual + ages.sum()) / (PRIOR_VICTIMS + len(ages)))
 
 
 def _is_victim(evictions: _Evictions, device: int) -> BoolArray:

@@ -220,12 +220,11 @@ def test_following_the_gains_beats_the_rule_and_random_play_does_not(devices):
     assert cost("heat") < 0.9 * min(cost("random"), cost("slow_only"))
 
 
-@pytest.mark.parametrize("accounting", ["free", "free_evictions"])
-def test_with_free_evictions_a_read_counts_only_if_the_page_can_stay_until_then(accounting):
+def test_with_free_evictions_a_read_counts_only_if_the_page_can_stay_until_then():
     """Written pages pass through the fast device in a turnover. One page is read again at once, and one after eight."""
     pages = [0, 2, 2, *range(4, 1604, 2), 0, *range(1604, 4000, 2)]
     trace = trace_of(pages, is_write=[page > 2 for page in pages])
-    batch = start(Window(trace, 0, 400), shares=0.05, accounting=accounting)
+    batch = start(Window(trace, 0, 400), shares=0.05, accounting="free_evictions")
     *_, tables = batch.problem.setup_of(batch.state, 0)
 
     late_us, soon_us = tables.values.saving_us[:2, 0]
