@@ -120,7 +120,7 @@ def draw_weights(agent, seed):
 @pytest.mark.slow
 @pytest.mark.parametrize("config", ["two_stage", "ppo", "migration", "migration_maskable_ppo"])
 def test_a_compiled_network_plays_the_episode_that_its_predict_does(config, trace_file):
-    params = {"source": trace_file, "max_requests": 200, "devices": "H,M,L_SSD", "shares": [0.3, 0.3], "guard": False}
+    params = {"source": trace_file, "max_requests": 200, "devices": "H,M,L_SSD", "shares": [0.3, 0.3]}
     overrides = {f"params.{name}": value for name, value in params.items()}
     agent = untrained_agent(RunConfig.load(f"storage/{config}", overrides | PPO_SETTINGS))
     problem = agent.problem

@@ -171,7 +171,7 @@ def test_a_mistyped_agent_of_a_users_problem_gets_a_suggestion(fails):
     ("words", "name"),
     [
         ("train VMRescheduling-v5", "called vm"),
-        ("train allocenv/StorageMigration-v5", "called storage/migration"),
+        ("train allocenv/StorageMigration-v6", "called storage/migration"),
         ("evaluate allocenv/RolloutBudget-v3", "`budget`"),
         ("evaluate vm RolloutBudget-v1", "`budget`"),
         ("watch TaskAllocation-v2", "`task`"),

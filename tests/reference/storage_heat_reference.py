@@ -1,4 +1,4 @@
-"""Placement and demotion by heat the slow and obvious way, on `storage_reference.SlowStorage`; SSDs, and no guard.
+"""Placement and demotion by heat the slow and obvious way, on `storage_reference.SlowStorage`, for SSDs.
 
 Written from the docstrings of `problems/storage/simulator/heat.py` and `victims.py`. Times are in microseconds.
 """

@@ -1,4 +1,4 @@
-"""Mode `placement` the slow and obvious way: its legal devices, its features and its gains; SSDs, and no guard.
+"""Mode `placement` the slow and obvious way: its legal devices, its features and its gains, for SSDs.
 
 Written from the docstrings of `modes/placement.py`, `observation/placement.py` and `reward/placement_gain.py` in
 `problems/storage`. Times are in microseconds.

@@ -8,7 +8,7 @@ from allocenv.problems.registry import form_name
 from allocenv.utils.display.spelling import parse_names
 from allocenv.utils.errors import ArgumentError, UserError
 
-VERSION = 9  # it rises when a task is added or its training changes; test instances and anchors never change
+VERSION = 10  # it rises when a task is added or its environment changes; test instances and anchors never change
 QUICK_FRACTION = 0.02  # of each budget, in a smoke test
 
 _VARIED_VMS = {"source": "varied", "n_pms": 40, "max_moves": 10}

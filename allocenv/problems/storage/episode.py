@@ -9,7 +9,6 @@ from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
 from allocenv.jit import by_address
 from allocenv.problems.storage.simulator.device_io import slow_only_seeks_us
 from allocenv.problems.storage.simulator.devices import idle_latency_us
-from allocenv.problems.storage.simulator.guard import Guard
 from allocenv.problems.storage.simulator.heat import EvictionPrices
 from allocenv.problems.storage.simulator.prefetch import CandidateExtents
 from allocenv.problems.storage.simulator.state import State
@@ -77,7 +76,6 @@ class BatchState(NamedTuple):
     model: State
     progress: Progress
     obs: ObservationBuffers
-    guard: Guard
     prices: EvictionPrices
     candidates: CandidateExtents  # for mode `migration`
 

@@ -17,7 +17,6 @@ from allocenv.jit import kernel
 from allocenv.problems.storage.episode import BatchState, EpisodeParams, Progress
 from allocenv.problems.storage.instances.sets import Window
 from allocenv.problems.storage.reward.reward import illegal_reward
-from allocenv.problems.storage.simulator.guard import UNGUARDED, Guard
 from allocenv.problems.storage.simulator.metrics import N_SEGMENTS, latency_level
 from allocenv.problems.storage.simulator.state import State, reset_clocks, reset_totals
 from allocenv.problems.storage.simulator.system import CompiledSystem
@@ -31,7 +30,6 @@ def open_window(
     batch_state: BatchState,
     row: int,
     window: Window,
-    is_guarded: bool,
 ) -> None:
     """Begin an episode on a window, which the row has not yet entered. Pages stay where they are."""
     progress = batch_state.progress
@@ -50,12 +48,6 @@ def open_window(
     measured = slice(window.measure_from, window.end)
     progress.remaining_slow_only_us[row] = np.cumsum(params.slow_only_us[measured])[-1]
     progress.remaining_fast_only_us[row] = np.cumsum(params.fast_only_us[measured])[-1]
-
-    # The guard keeps one account for the requests before the measurement, and then a new one.
-    for account in batch_state.guard:
-        account[row] = 0
-    if is_guarded:
-        batch_state.guard.period_end[row] = window.measure_from
 
 
 @kernel
@@ -92,7 +84,7 @@ def end_step(state: State, progress: Progress, row: int, out: Outcome) -> None:
 
 
 @kernel
-def record_request(params: EpisodeParams, state: State, progress: Progress, guard: Guard, row: int) -> None:
+def record_request(params: EpisodeParams, state: State, progress: Progress, row: int) -> None:
     """Measure the request that was just served, or begin the measurement if the next request is its first."""
     request = state.next_request[row] - 1
     measure_from = progress.measure_from[row]
@@ -109,7 +101,3 @@ def record_request(params: EpisodeParams, state: State, progress: Progress, guar
         progress.start_time[row] = state.finish_time[row]
         progress.written_before[row] = state.pages_written[row, 0]
         reset_totals(state, row)
-
-        guard.baseline_us[row] = 0.0
-        if guard.period_end[row] != UNGUARDED:
-            guard.period_end[row] = progress.end[row]

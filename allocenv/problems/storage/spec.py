@@ -40,7 +40,7 @@ def training_advice(problem: Storage, agent: str, discount: float) -> str:
 #: The tables that `allocenv list storage --details` prints.
 CATALOGUE = {
     "Further environments": {
-        "allocenv/StorageMigration-v5": "mode `migration`: choose the extents to promote while the devices are idle",
+        "allocenv/StorageMigration-v6": "mode `migration`: choose the extents to promote while the devices are idle",
         "allocenv.wrappers.multi_agent.MultiAgentEnv": (
             "PettingZoo: one agent places requests, and another prefetches, in turn; its docstring has an example"
         ),

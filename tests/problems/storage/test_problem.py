@@ -114,7 +114,7 @@ def test_a_window_begins_as_the_rule_left_the_devices():
     state = batch.state.model
 
     simulation = Simulation(trace, batch.problem.system)
-    simulation.run(HeatReplayer(trace, batch.problem.system, is_guarded=False), 300)
+    simulation.run(HeatReplayer(trace, batch.problem.system), 300)
 
     assert state.alloc.used[0, 0, 0] > 0
     np.testing.assert_array_equal(state.alloc.bin_of, simulation.state.alloc.bin_of)
@@ -134,7 +134,8 @@ def test_the_rule_prefetches_the_same_in_the_environment_and_in_the_simulator(de
 
 @pytest.mark.parametrize("mode", MODES)
 def test_doing_nothing_is_slow_only_and_the_first_half_does_not_count(mode):
-    window = replay_of(trace_of(np.arange(100), [8] * 50 + [1] * 50, time_us=1000 * np.arange(100)))
+    first_pages = 100 * np.arange(100)  # no page is used twice, so the rule that places in `migration` moves none
+    window = replay_of(trace_of(first_pages, [8] * 50 + [1] * 50, time_us=1000 * np.arange(100)))
     problem = Storage.on(window, mode=mode)
     (episode,) = rollout(problem, [window], lambda batch: np.array([problem.noop_action]))
 

@@ -62,7 +62,7 @@ def tables_of(trace: Trace, system: CompiledSystem, settings: HeatSettings, hori
 
 def reset(trace: Trace, batch_state: BatchState, row: int) -> None:
     """Prepare a row whose only legal action is to stop. Its pages get their last use before the warm-up."""
-    state, progress, obs, _, _, candidates = batch_state
+    state, progress, obs, _, candidates = batch_state
     for array in candidates:
         array[row] = 0
     progress.target[row] = BY_HEAT
@@ -91,7 +91,7 @@ def step(
     """Prefetch or stop as each row's action says, and then serve requests until there is a choice again."""
     history, settings, features, _, _ = tables
     horizon = params.horizon
-    state, progress, obs, _, _, candidates = batch_state
+    state, progress, obs, _, candidates = batch_state
 
     for row in range(lo, hi):
         if begin_step(params, state, progress, obs.legal, row, actions, out):
@@ -128,7 +128,7 @@ def _gain_us(
 ) -> float:
     """Return the reward `gain` of a legal prefetch."""
     history, settings, _, index, offers = tables
-    state, _, _, _, prices, candidates = batch_state
+    state, _, _, prices, candidates = batch_state
 
     urgency = urgency_of(index, offers, state, candidates, row, slot, device, horizon)
     return prefetch_gain_us(
@@ -159,38 +159,38 @@ def _serve_until_choice(
     batch_state: BatchState,
     row: int,
 ) -> None:
-    state, progress, _, guard, prices, candidates = batch_state
+    state, progress, _, prices, candidates = batch_state
 
     while not _has_choice(requests, system, batch_state, row):
         withdraw_candidates(candidates, row)
         if state.next_request[row] == progress.end[row]:
             break
-        demote_while_idle(requests, system, history, settings, state, guard, prices, row)
+        demote_while_idle(requests, system, history, settings, state, prices, row)
 
         target = progress.target[row]
         if target == BY_HEAT or state.next_request[row] < progress.begin[row]:
-            target = choose_target(requests, system, history, settings, state, guard, prices, row)
+            target = choose_target(requests, system, history, settings, state, prices, row)
         elif target == AWAITED:
             break
         else:
             progress.target[row] = AWAITED
 
         list_candidates(requests, history, state, candidates, row)
-        serve_and_evict(requests, system, history, settings, state, guard, prices, row, target)
-        record_request(params, state, progress, guard, row)
+        serve_and_evict(requests, system, history, settings, state, prices, row, target)
+        record_request(params, state, progress, row)
 
 
 @kernel
 def _has_choice(requests: Requests, system: CompiledSystem, batch_state: BatchState, row: int) -> bool:
     """Return whether a candidate can be promoted now. Only the time between two requests of the window counts."""
-    state, progress, _, guard, _, candidates = batch_state
+    state, progress, _, _, candidates = batch_state
 
     has_choice = False
     if progress.begin[row] < state.next_request[row] < progress.end[row]:
         for candidate in range(N_CANDIDATES):
             for device in range(system.capacity.size - 1):
                 has_choice = has_choice or pages_to_promote(system, state, candidates, row, candidate, device) > 0
-    return has_choice and may_prefetch(requests, system, state, guard, row)
+    return has_choice and may_prefetch(requests, system, state, row)
 
 
 MODE = Mode(

@@ -57,10 +57,10 @@ def warm_up(
 ) -> None:
     """Let the rule place the requests before the window, and observe the first one in it."""
     history, settings, features, _ = tables
-    state, progress, _, guard, prices, _ = batch_state
+    state, progress, _, prices, _ = batch_state
 
     while state.next_request[row] < progress.begin[row]:
-        target = choose_target(requests, system, history, settings, state, guard, prices, row)
+        target = choose_target(requests, system, history, settings, state, prices, row)
         _serve(requests, system, params, tables, batch_state, row, target)
     observe(requests, system, params, features, batch_state, row)
 
@@ -78,7 +78,7 @@ def step(
     hi: int,
 ) -> None:
     """Serve each row's next request as its action says, and the following ones for as long as they leave no choice."""
-    state, progress, obs, _, _, _ = batch_state
+    state, progress, obs, _, _ = batch_state
 
     for row in range(lo, hi):
         first_request = state.next_request[row]
@@ -107,7 +107,7 @@ def _serve_until_choice(
     row: int,
     device: int,
 ) -> None:
-    state, progress, _, guard, _, _ = batch_state
+    state, progress, _, _, _ = batch_state
     slowest = system.capacity.size - 1
 
     while True:
@@ -116,7 +116,7 @@ def _serve_until_choice(
             return
 
         for faster_device in range(slowest):
-            if may_place(requests, system, state, guard, row, faster_device):
+            if may_place(requests, system, state, row, faster_device):
                 return
         device = slowest
 
@@ -133,13 +133,13 @@ def _serve(
 ) -> None:
     """Serve the next request on the target, and use the idle time after it."""
     history, settings, _, _ = tables
-    state, progress, _, guard, prices, _ = batch_state
+    state, progress, _, prices, _ = batch_state
 
-    serve_and_evict(requests, system, history, settings, state, guard, prices, row, target)
-    record_request(params, state, progress, guard, row)
+    serve_and_evict(requests, system, history, settings, state, prices, row, target)
+    record_request(params, state, progress, row)
 
     if state.next_request[row] < progress.end[row]:
-        demote_while_idle(requests, system, history, settings, state, guard, prices, row)
+        demote_while_idle(requests, system, history, settings, state, prices, row)
 
 
 MODE = Mode(

@@ -184,7 +184,7 @@ def observe(
     row: int,
 ) -> None:
     """Write the row's observation. The features of illegal slots and placements are zero."""
-    state, progress, obs, _, prices, candidates = batch_state
+    state, progress, obs, prices, candidates = batch_state
     read = max(state.next_request[row] - 1, 0)
     slowest = system.capacity.size - 1
 

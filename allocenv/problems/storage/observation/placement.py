@@ -107,7 +107,7 @@ def observe(
     row: int,
 ) -> None:
     """Write the row's observation. Only legal placements on faster devices have features, and none after the end."""
-    state, progress, obs, guard, _, _ = batch_state
+    state, progress, obs, _, _ = batch_state
     request = state.next_request[row]
     slowest = system.capacity.size - 1
     slot = obs.slots[row, REQUEST_SLOT]
@@ -131,7 +131,7 @@ def observe(
 
     # The fastest legal device comes last, so the slot keeps its figures.
     for device in range(slowest - 1, -1, -1):
-        if may_place(requests, system, state, guard, row, device):
+        if may_place(requests, system, state, row, device):
             obs.legal[row, REQUEST_SLOT, device] = True
             _write_placement(requests, system, params, batch_state, row, device, placements[device])
             for column in range(WAIT):
@@ -148,7 +148,7 @@ def _write_placement(
     device: int,
     out: FloatArray,
 ) -> None:
-    state, _, _, _, prices, _ = batch_state
+    state, _, _, prices, _ = batch_state
     request = state.next_request[row]
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]

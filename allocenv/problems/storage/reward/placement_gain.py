@@ -34,7 +34,6 @@ from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.simulator.costs import access_us, eviction_us, page_saving_us, wear_us
 from allocenv.problems.storage.simulator.device_io import slow_only_seeks_us
 from allocenv.problems.storage.simulator.devices import READ, WRITE
-from allocenv.problems.storage.simulator.guard import Guard, allocate_guard
 from allocenv.problems.storage.simulator.heat import (
     NEARLY_FULL,
     EvictionPrices,
@@ -325,7 +324,7 @@ def _room_price_us(
 def _evictions_of_heat(
     requests: Requests, system: CompiledSystem, history: History, settings: HeatSettings, first_access: LongArray
 ) -> _Evictions:
-    """Let the rule serve the requests, without prefetching and without the guard."""
+    """Let the rule serve the requests, without prefetching."""
     n_pages = len(requests.address)
     n_devices = len(system.capacity)
     state = empty_state(1, n_pages, n_devices)
@@ -335,7 +334,7 @@ def _evictions_of_heat(
     evictions.evicted_at[:] = NEVER
 
     prices = allocate_arrays(EvictionPrices, B=1, D=n_devices)
-    _replay(requests, system, history, settings, first_access, state, allocate_guard(1), prices, evictions)
+    _replay(requests, system, history, settings, first_access, state, prices, evictions)
     return evictions
 
 
@@ -347,7 +346,6 @@ def _replay(
     settings: HeatSettings,
     first_access: LongArray,
     state: State,
-    guard: Guard,
     prices: EvictionPrices,
     evictions: _Evictions,
 ) -> None:
@@ -355,12 +353,12 @@ def _replay(
         first_page = requests.first_page[request]
         n_pages = requests.n_pages[request]
 
-        demote_while_idle(requests, system, history, settings, state, guard, prices, 0)
+        demote_while_idle(requests, system, history, settings, state, prices, 0)
         for page in range(first_page, first_page + n_pages):
             _record_if_evicted(requests, first_access, state, page, evictions)
 
-        target = choose_target(requests, system, history, settings, state, guard, prices, 0)
-        serve_and_evict(requests, system, history, settings, state, guard, prices, 0, target)
+        target = choose_target(requests, system, history, settings, state, prices, 0)
+        serve_and_evict(requests, system, history, settings, state, prices, 0, target)
         if target != STAY:
             evictions.time_us[target] += state.last_eviction_us[0]
         for offset in range(n_pages):

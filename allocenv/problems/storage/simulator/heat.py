@@ -26,12 +26,11 @@ from allocenv.jit import by_address, kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.storage.simulator.costs import access_us, eviction_us, page_saving_us, wear_us
 from allocenv.problems.storage.simulator.devices import WRITE
-from allocenv.problems.storage.simulator.guard import Guard, allows_admission, allows_idle_moves, serve_guarded
 from allocenv.problems.storage.simulator.heat_settings import HeatSettings
 from allocenv.problems.storage.simulator.history import TIME_CONSTANTS, History, heat_at
 from allocenv.problems.storage.simulator.idle import idle_from, next_arrival
 from allocenv.problems.storage.simulator.moves import can_admit, count_elsewhere, make_room
-from allocenv.problems.storage.simulator.serving import STAY
+from allocenv.problems.storage.simulator.serving import STAY, serve_on_tiers
 from allocenv.problems.storage.simulator.state import NEVER, State
 from allocenv.problems.storage.simulator.system import BACKGROUND, CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests
@@ -113,7 +112,7 @@ def free_pages(system: CompiledSystem, state: State, row: int, device: int) -> i
 
 
 @kernel
-def may_place(requests: Requests, system: CompiledSystem, state: State, guard: Guard, row: int, device: int) -> bool:
+def may_place(requests: Requests, system: CompiledSystem, state: State, row: int, device: int) -> bool:
     """Return whether the next request may go to the device. A read has to move some pages up, and none down."""
     request = state.next_request[row]
     n_pages = requests.n_pages[request]
@@ -127,12 +126,8 @@ def may_place(requests: Requests, system: CompiledSystem, state: State, guard: G
     # A request may not take over a device, nor make victims wait in the queue of the next one.
     if 2 * n_pages > system.capacity[device]:
         return False
-    if (
-        n_missing > free_pages(system, state, row, device)
-        and queue_wait_us(requests, system, state, row, device + 1) > 0
-    ):
-        return False
-    return allows_admission(requests, system, state, guard, row, device)
+    has_room: bool = n_missing <= free_pages(system, state, row, device)
+    return has_room or queue_wait_us(requests, system, state, row, device + 1) == 0
 
 
 @kernel
@@ -149,7 +144,6 @@ def choose_target(
     history: History,
     settings: HeatSettings,
     state: State,
-    guard: Guard,
     prices: EvictionPrices,
     row: int,
 ) -> int:
@@ -175,7 +169,7 @@ def choose_target(
             cost_us += access_us(system, device, WRITE, n_pages, is_at_head)
             cost_us += settings.queue_weight * queue_wait_us(requests, system, state, row, device)
 
-        if cost_us < best_cost_us and may_place(requests, system, state, guard, row, device):
+        if cost_us < best_cost_us and may_place(requests, system, state, row, device):
             best_target = device
             best_cost_us = cost_us
     return best_target
@@ -229,7 +223,6 @@ def serve_and_evict(
     history: History,
     settings: HeatSettings,
     state: State,
-    guard: Guard,
     prices: EvictionPrices,
     row: int,
     target: int,
@@ -250,7 +243,7 @@ def serve_and_evict(
     if target != STAY:
         n_missing = count_elsewhere(state.alloc.bin_of, row, first_page, n_pages, target)
         _line_up_victims(requests, system, history, settings, state, prices, row, target, n_missing, request, spared)
-    return serve_guarded(requests, system, state, guard, row, target)
+    return serve_on_tiers(requests, system, state, row, target)
 
 
 # Victims
@@ -376,7 +369,6 @@ def demote_while_idle(
     history: History,
     settings: HeatSettings,
     state: State,
-    guard: Guard,
     prices: EvictionPrices,
     row: int,
 ) -> None:
@@ -384,7 +376,7 @@ def demote_while_idle(
     now = state.next_request[row] - 1
     start = idle_from(state, row) + DEMOTION_DELAY_US
     arrival = next_arrival(requests, system, state, row)
-    if not system.open_loop or now < 0 or start >= arrival or not allows_idle_moves(system, state, guard, row):
+    if not system.open_loop or now < 0 or start >= arrival:
         return
 
     for device in range(system.capacity.size - 1):

@@ -18,7 +18,6 @@ import numpy as np
 from allocenv.core import IntArray, LongArray
 from allocenv.jit import by_address, kernel
 from allocenv.problems.storage.simulator.device_io import copy_run
-from allocenv.problems.storage.simulator.guard import Guard, allows_idle_moves
 from allocenv.problems.storage.simulator.heat import free_pages, was_prefetched
 from allocenv.problems.storage.simulator.history import N_SUCCESSORS, History
 from allocenv.problems.storage.simulator.idle import idle_from, next_arrival
@@ -124,10 +123,9 @@ def withdraw_candidates(candidates: CandidateExtents, row: int) -> None:
 
 
 @kernel
-def may_prefetch(requests: Requests, system: CompiledSystem, state: State, guard: Guard, row: int) -> bool:
-    """Return whether the devices are idle, and the guard allows moves."""
-    is_idle = idle_from(state, row) < next_arrival(requests, system, state, row)
-    return is_idle and allows_idle_moves(system, state, guard, row)
+def may_prefetch(requests: Requests, system: CompiledSystem, state: State, row: int) -> bool:
+    """Return whether the devices are idle before the next request arrives."""
+    return idle_from(state, row) < next_arrival(requests, system, state, row)
 
 
 @kernel

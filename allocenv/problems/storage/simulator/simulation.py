@@ -63,7 +63,6 @@ class Simulation:
         state: the simulation state, with a single row.
         rng: the random generator for policies to use.
         latency: the latency of each request served so far, in microseconds, [T].
-        run_end: the request at which the current call of `run` stops.
     """
 
     def __init__(self, trace: Trace, system: System, seed: int = 0) -> None:
@@ -72,7 +71,6 @@ class Simulation:
         self.compiled_system = system.compile(trace)
         self.rng = make_rng(seed)
         self.latency: Array = np.zeros(len(trace))
-        self.run_end = 0
 
         self.state = empty_state(1, trace.n_pages, len(system.devices))
         reset_state(self.compiled_system, self.state, 0, 0)
@@ -116,16 +114,13 @@ class Simulation:
             pass
 
     def run_in_chunks(self, policy: Replayer, max_chunk_size: int, n_requests: int | None = None) -> Iterator[None]:
-        """Do what one call of `run` does, and pause after each chunk. Several calls would shorten a guard's period."""
+        """Do what one call of `run` does, and pause after each chunk."""
         if self.system.kind == "cache" and getattr(policy, "tiers_only", False):
             raise UserError(f"Expected a system of tiers for {type(policy).__name__}, got a cache.")
 
-        self.run_end = len(self.trace)
-        if n_requests is not None:
-            self.run_end = min(self.next_request + n_requests, self.run_end)
-
-        while self.next_request < self.run_end:
-            chunk_size = min(max_chunk_size, self.run_end - self.next_request)
+        end = len(self.trace) if n_requests is None else min(self.next_request + n_requests, len(self.trace))
+        while self.next_request < end:
+            chunk_size = min(max_chunk_size, end - self.next_request)
             start_time = process_time()
             policy(self, chunk_size)
             self._cpu_seconds += process_time() - start_time

@@ -21,7 +21,6 @@ from allocenv.problems.storage.observation.migration import STOP_SLOT
 from allocenv.problems.storage.reward.prefetch_gain import NO_INDEX, AccessIndex, index_accesses, prefetch_gain_us
 from allocenv.problems.storage.simulator.costs import access_us, page_saving_us, wear_us
 from allocenv.problems.storage.simulator.devices import READ
-from allocenv.problems.storage.simulator.guard import Guard, allocate_guard, follow_simulation
 from allocenv.problems.storage.simulator.heat import (
     EvictionPrices,
     choose_target,
@@ -65,7 +64,6 @@ class HeatReplayer:
         trace: the trace. To prefetch, it must come from `prefetch.with_room_to_prefetch`.
         system: the devices and their accounting.
         chooser: who chooses the extents to prefetch; see `choosers.py`.
-        is_guarded: whether it runs under the guard.
 
     Attributes:
         settings: those of placement and demotion.
@@ -74,9 +72,8 @@ class HeatReplayer:
 
     tiers_only = True
 
-    def __init__(self, trace: Trace, system: System, chooser: int = BY_RULE, is_guarded: bool = True) -> None:
+    def __init__(self, trace: Trace, system: System, chooser: int = BY_RULE) -> None:
         compiled_system = system.compile(trace)
-        self.is_guarded = is_guarded
         self.chooser = chooser if compiled_system.open_loop else NOT_AT_ALL
         if self.chooser != NOT_AT_ALL:
             validate_room_to_prefetch(trace)
@@ -88,12 +85,9 @@ class HeatReplayer:
 
     def __call__(self, simulation: Simulation, n_requests: int) -> None:
         if simulation.next_request == 0:
-            self._guard = allocate_guard(1)
             self._prices = allocate_arrays(EvictionPrices, B=1, D=len(simulation.system.devices))
             self._candidates = allocate_arrays(CandidateExtents, B=1, C=N_CANDIDATES)
 
-        if self.is_guarded:
-            follow_simulation(self._guard, simulation)
         _replay(
             simulation.trace.requests,
             simulation.compiled_system,
@@ -102,7 +96,6 @@ class HeatReplayer:
             self.prefetch_settings,
             self._index,
             simulation.state,
-            self._guard,
             self._prices,
             self._candidates,
             self.chooser,
@@ -120,7 +113,6 @@ def _replay(
     prefetch_settings: PrefetchSettings,
     index: AccessIndex,
     state: State,
-    guard: Guard,
     prices: EvictionPrices,
     candidates: CandidateExtents,
     chooser: int,
@@ -129,7 +121,7 @@ def _replay(
 ) -> None:
     """Use the idle time before each of the next requests, and serve it."""
     for i in range(latencies.size):
-        while chooser != NOT_AT_ALL and may_prefetch(requests, system, state, guard, 0):
+        while chooser != NOT_AT_ALL and may_prefetch(requests, system, state, 0):
             if chooser == IN_HINDSIGHT:
                 slot, device = _choose_in_hindsight(
                     requests, system, history, settings, index, state, prices, candidates
@@ -147,10 +139,10 @@ def _replay(
                 break
             prefetch(requests, system, state, candidates, 0, slot, device)
 
-        demote_while_idle(requests, system, history, settings, state, guard, prices, 0)
-        target = choose_target(requests, system, history, settings, state, guard, prices, 0)
+        demote_while_idle(requests, system, history, settings, state, prices, 0)
+        target = choose_target(requests, system, history, settings, state, prices, 0)
         list_candidates(requests, history, state, candidates, 0)
-        latencies[i] = serve_and_evict(requests, system, history, settings, state, guard, prices, 0, target)
+        latencies[i] = serve_and_evict(requests, system, history, settings, state, prices, 0, target)
 
 
 @kernel

@@ -5,7 +5,6 @@ from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import kernel
 from allocenv.jit.random import KernelRng, next_bits
 from allocenv.problems.storage.reward.placement_gain import NO_VALUES, PageValues, page_values, placement_gain_us
-from allocenv.problems.storage.simulator.guard import Guard, allocate_guard, follow_simulation
 from allocenv.problems.storage.simulator.heat import (
     EvictionPrices,
     demote_while_idle,
@@ -23,7 +22,7 @@ from allocenv.problems.storage.solvers.choosers import IN_HINDSIGHT
 
 
 class PlacementReplayer:
-    """A `Replayer` with the actions of mode `placement`, under the guard.
+    """A `Replayer` with the actions of mode `placement`.
 
     Args:
         trace: the trace.
@@ -42,11 +41,9 @@ class PlacementReplayer:
         if chooser == IN_HINDSIGHT:
             self._values = page_values(trace, compiled_system, self._history, self._settings, len(trace))
 
-        self._guard = allocate_guard(1)
         self._prices = allocate_arrays(EvictionPrices, B=1, D=len(system.devices))
 
     def __call__(self, simulation: Simulation, n_requests: int) -> None:
-        follow_simulation(self._guard, simulation)
         _replay(
             simulation.trace.requests,
             simulation.compiled_system,
@@ -54,7 +51,6 @@ class PlacementReplayer:
             self._settings,
             self._values,
             simulation.state,
-            self._guard,
             self._prices,
             self.chooser,
             simulation.rng,
@@ -70,33 +66,30 @@ def _replay(
     settings: HeatSettings,
     values: PageValues,
     state: State,
-    guard: Guard,
     prices: EvictionPrices,
     chooser: int,
     rng: KernelRng,
     latencies: Array,
 ) -> None:
     for i in range(latencies.size):
-        demote_while_idle(requests, system, history, settings, state, guard, prices, 0)
+        demote_while_idle(requests, system, history, settings, state, prices, 0)
 
         if chooser == IN_HINDSIGHT:
-            device = _choose_in_hindsight(requests, system, values, state, guard)
+            device = _choose_in_hindsight(requests, system, values, state)
         else:
-            device = _choose_at_random(requests, system, state, guard, rng)
+            device = _choose_at_random(requests, system, state, rng)
 
         target = target_of(requests, system, state, 0, device)
-        latencies[i] = serve_and_evict(requests, system, history, settings, state, guard, prices, 0, target)
+        latencies[i] = serve_and_evict(requests, system, history, settings, state, prices, 0, target)
 
 
 @kernel
-def _choose_in_hindsight(
-    requests: Requests, system: CompiledSystem, values: PageValues, state: State, guard: Guard
-) -> int:
+def _choose_in_hindsight(requests: Requests, system: CompiledSystem, values: PageValues, state: State) -> int:
     best_device: int = system.capacity.size - 1
     best_gain_us = 0.0
 
     for device in range(system.capacity.size - 1):
-        if may_place(requests, system, state, guard, 0, device):
+        if may_place(requests, system, state, 0, device):
             gain_us = placement_gain_us(requests, system, values, state, 0, device)
             if gain_us > best_gain_us:
                 best_device = device
@@ -105,13 +98,13 @@ def _choose_in_hindsight(
 
 
 @kernel
-def _choose_at_random(requests: Requests, system: CompiledSystem, state: State, guard: Guard, rng: KernelRng) -> int:
+def _choose_at_random(requests: Requests, system: CompiledSystem, state: State, rng: KernelRng) -> int:
     """Sample a legal device from a reservoir of one."""
     chosen_device: int = system.capacity.size - 1
     n_legal = 1
 
     for device in range(system.capacity.size - 1):
-        if may_place(requests, system, state, guard, 0, device):
+        if may_place(requests, system, state, 0, device):
             n_legal += 1
             if next_bits(rng) % n_legal == 0:
                 chosen_device = device

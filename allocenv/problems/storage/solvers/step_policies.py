@@ -56,7 +56,7 @@ def _actions(batch: Batch[Storage], choose: Callable[[Storage, BatchState, int],
 def _place_by_heat(problem: Storage, state: BatchState, row: int) -> tuple[int, int]:
     trace, _, system, _, tables = problem.setup_of(state, row)
     knowledge = (trace.requests, system, tables.history, tables.settings)
-    target = choose_target(*knowledge, state.model, state.guard, state.prices, row)
+    target = choose_target(*knowledge, state.model, state.prices, row)
     return problem.noop_action if target == STAY else (REQUEST_SLOT, target)
 
 

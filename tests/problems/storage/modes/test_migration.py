@@ -113,7 +113,7 @@ def test_heat_as_a_placement_rule_matches_the_reference(devices, seed):
     simulation = Simulation(trace, system)
     twin = SlowHeat(slow_twin(trace, system), heat_settings_of(system), wear_us=0.0)
 
-    simulation.run(HeatReplayer(trace, system, is_guarded=False))
+    simulation.run(HeatReplayer(trace, system))
 
     assert simulation.latency == pytest.approx([twin.serve(twin.choose_target()) for _ in range(len(trace))])
     assert_same_devices(simulation.state, twin.storage)
@@ -128,7 +128,7 @@ def test_readahead_matches_the_reference(devices, seed):
     simulation = Simulation(trace, system)
     twin = SlowMigration(slow_twin(trace, system), heat_settings_of(system), simulation.compiled_system.wear_us)
 
-    simulation.run(HeatReplayer(trace, system, BY_READAHEAD, is_guarded=False))
+    simulation.run(HeatReplayer(trace, system, BY_READAHEAD))
     twin.serve_until_choice()
     while not twin.is_over:
         twin.step(*(twin.readahead_action() or (STOP_SLOT, twin.slowest)))

@@ -107,7 +107,7 @@ def test_a_full_device_can_always_be_chosen_if_each_request_waits_for_its_moves(
     """The times of these devices have no exact sums, and a rounding error must not count as a queue."""
     n_requests = 500
     trace = trace_of(10 * np.arange(n_requests), n_pages=3, is_write=True)
-    batch = start(Window(trace, 0, n_requests), devices=devices, guard=False)
+    batch = start(Window(trace, 0, n_requests), devices=devices)
 
     for request in range(n_requests):
         assert batch.state.model.next_request[0] == request  # a request without a choice would be skipped
