@@ -14,7 +14,7 @@ def get_rng_state() -> dict[str, Any]:
     state: dict[str, Any] = {"python": random.getstate(), "numpy": np.random.get_state()}  # noqa: NPY002
     if torch := sys.modules.get("torch"):
         state["torch"] = torch.get_rng_state()
-        if torch.cuda.is_available():
+        if _uses_cuda():  # asking would start CUDA, which takes memory and fails in a forked child
             state["cuda"] = torch.cuda.get_rng_state_all()
     return state
 
@@ -27,8 +27,13 @@ def set_rng_state(state: Mapping[str, Any]) -> None:
         import torch
 
         torch.set_rng_state(state["torch"])
-        if "cuda" in state and torch.cuda.is_available():
-            torch.cuda.set_rng_state_all(state["cuda"])
+        if "cuda" in state and _uses_cuda():
+            torch.cuda.set_rng_state_all(state["cuda"][: torch.cuda.device_count()])
+
+
+def _uses_cuda() -> bool:
+    """Return whether CUDA has started. A run on a GPU starts it by building its network."""
+    return bool(sys.modules["torch"].cuda.is_initialized())
 
 
 @contextmanager
