@@ -112,8 +112,8 @@ lowest:  ## the fast tests and a short run on every problem, with the oldest Pyt
 	$(LOWEST)/bin/python -m pytest $(PYTEST_OPTIONS) $(NOTEBOOK_OPTIONS) $(or $(ARGS),-m 'not slow and not data' tests)
 	$(LOWEST)/bin/python tests/support/train_every_problem.py
 
-kernels: setup  ## the dynamics tests with bounds checks
-	NUMBA_BOUNDSCHECK=1 $(BIN)/python -m pytest -q tests/core/test_resource_state.py tests/problems/*/test_dynamics.py tests/problems/*/*/test_dynamics.py
+kernels: setup  ## the tests of the dynamics, and of what users pass to agents, with bounds checks
+	NUMBA_BOUNDSCHECK=1 $(BIN)/python -m pytest -q tests/core/test_resource_state.py tests/agents/acting/test_observations.py tests/problems/*/test_dynamics.py tests/problems/*/*/test_dynamics.py
 
 check: setup  ## ruff, mypy, import contracts
 	$(BIN)/ruff check .

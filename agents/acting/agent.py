@@ -4,14 +4,14 @@ B is the number of environments, and A that of the actions.
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any, TypeAlias
 
 import numpy as np
 from numpy.typing import ArrayLike
 
 from allocenv.agents.acting.masks import narrowed_mask, obeys_mask
-from allocenv.agents.acting.shapes import INDEX_KEYS, validate_indices
+from allocenv.agents.acting.observations import PARTS, as_observations
 from allocenv.agents.data.training_record import TrainingRecord
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.core import Array, BoolArray, IntArray, Problem, Sizes
@@ -24,7 +24,6 @@ from allocenv.core.solving.rollout import Policy
 from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import ObsDict, as_dict, as_pairs, one_slot_choices
-from allocenv.wrappers.graphs import as_graph
 from allocenv.wrappers.single import AllocEnv, make
 from allocenv.wrappers.spaces import PLACEMENT
 from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
@@ -50,8 +49,8 @@ class Agent(ABC):
     graph: bool = False
     #: Whether `act` handles many observations at once, so that an evaluation gains by playing episodes side by side.
     acts_in_batches: bool = True
-    #: Whether the agent reveals no probabilities of legal actions, so that `stop_rule.py` cannot apply to it.
-    lacks_stop_rule: bool = False
+    #: The parts that an observation must have for `predict`. Any other part is checked only if it is there.
+    required_keys: Collection[str] = tuple(PARTS)
     #: The checkpoint that the weights were read from; None unless the agent comes from a run folder.
     checkpoint: CheckpointInfo | None = None
 
@@ -68,7 +67,7 @@ class Agent(ABC):
 
     def predict(
         self,
-        obs: Mapping[str, Array],
+        obs: Mapping[str, Any],
         state: AgentState = None,
         episode_start: Array | None = None,
         deterministic: bool = True,
@@ -77,7 +76,8 @@ class Agent(ABC):
         """Choose the next action among those that the observation's `action_mask` allows.
 
         Args:
-            obs: a single observation from `allocenv.make`, or a batch of B from a vector environment.
+            obs: a single observation from `allocenv.make`, or a batch of B from a vector environment. Its arrays
+                may have any numeric type, or be nested lists, as they come from JSON.
             state: the state returned by the previous call. Stateless agents ignore it.
             episode_start: whether each episode has just begun, [B]. Stateless agents ignore it.
             deterministic: whether to take the most likely action instead of sampling.
@@ -87,10 +87,10 @@ class Agent(ABC):
             The action (or B actions for a batch), and the state for the next call.
 
         Raises:
-            UserError: the observation's shapes do not match the agent's, a feature is NaN or infinite,
-                `action_masks` leaves no legal action, or the agent is one that does not obey it.
+            UserError: a part of the observation is missing, or does not fit the others or the agent; a feature is NaN
+                or infinite; `action_masks` leaves no legal action; or the agent is one that does not obey it.
         """
-        batched_obs = self._as_batch(obs, action_masks)
+        batched_obs, is_batched = self._as_batch(obs, action_masks)
         actions, state = self.act(batched_obs, state, episode_start, deterministic)
 
         # A user's function, or a policy that was trained without masks, may not read them.
@@ -100,9 +100,9 @@ class Agent(ABC):
                 raise UserError(message)
             warn_once(f"Warning: {message}")
 
-        return (actions if _is_batched(obs) else actions[0]), state
+        return (actions if is_batched else actions[0]), state
 
-    def action_probabilities(self, obs: Mapping[str, Array], action_masks: ArrayLike | None = None) -> Array:
+    def action_probabilities(self, obs: Mapping[str, Any], action_masks: ArrayLike | None = None) -> Array:
         """Return the probability with which `predict(deterministic=False)` takes each action: [A], or [B, A].
 
         These are the probabilities of the slots in the first stage, and of the chosen slot's placements in the second.
@@ -115,8 +115,9 @@ class Agent(ABC):
         Raises:
             UserError: the observation does not fit, or the agent reveals only its action, as a function does.
         """
-        probabilities = self.batch_probabilities(self._as_batch(obs, action_masks))
-        return probabilities if _is_batched(obs) else probabilities.squeeze(0)
+        batched_obs, is_batched = self._as_batch(obs, action_masks)
+        probabilities = self.batch_probabilities(batched_obs)
+        return probabilities if is_batched else probabilities.squeeze(0)
 
     def formula(self) -> dict[str, float]:
         """Return the weight of each term of a `cma_es` policy by name, such as `pairs['time']`.
@@ -172,40 +173,25 @@ class Agent(ABC):
             probabilities[slot] = slot_probabilities[slot] * placement_probabilities
         return probabilities
 
-    def _as_batch(self, obs: Mapping[str, Array], action_masks: ArrayLike | None) -> Observations:
-        """Check a user's observation, and return it with a batch axis and the narrowed mask."""
-        if not isinstance(obs, Mapping) or "context" not in obs:
+    def _as_batch(self, obs: Mapping[str, Any], action_masks: ArrayLike | None) -> tuple[Observations, bool]:
+        """Return a user's observation as a checked batch with the narrowed mask, and whether it was given as one."""
+        if not isinstance(obs, Mapping):
             raise UserError(f"{self.name}: expected the dictionary that allocenv observes, got {type(obs).__name__}.")
         if self.two_step is not False and "action_mask" not in obs:
-            raise UserError(
-                f"{self.name}: expected an observation with `action_mask`, got one for actions that are pairs. "
-                "Create the environment without two_step=False."
-            )
+            advice = "" if "stage" in obs else " Create the environment without two_step=False."
+            raise UserError(f"{self.name}: expected an observation with `action_mask`.{advice}")
         if self.graph and GRAPH not in obs:
             raise UserError(
                 f"{self.name}: expected an observation with `graph`. Make the environment with graph=True, as in "
                 "`gym.make(ID, graph=True)`. If a function of yours passes its observation on, set "
                 "`function.graph = True`."
             )
-        indices = {key: np.asarray(obs[key]) for key in INDEX_KEYS if key in obs}
-        validate_indices(self.name, {key: array for key, array in indices.items() if array.dtype.kind != "i"})
-        validate_finite(obs)
 
-        batched_obs: ObsDict = {key: array for key, array in obs.items() if key != GRAPH}
-        if not _is_batched(obs):
-            batched_obs = {key: np.asarray(array)[None] for key, array in batched_obs.items()}
-        if self.graph:
-            batched_obs[GRAPH] = self._graph_of(obs, n_rows=len(batched_obs["context"]))
+        required_keys = [*self.required_keys, GRAPH] if self.graph else self.required_keys
+        batched_obs, is_batched = as_observations(self.name, obs, required_keys)
         if action_masks is not None:
             batched_obs["action_mask"] = narrowed_mask(batched_obs, action_masks)
-        return batched_obs
-
-    def _graph_of(self, obs: Mapping[str, Array], n_rows: int) -> Graph:
-        graph = as_graph(obs[GRAPH])
-        if graph.n_rows != n_rows:
-            advice = "Select rows with `graph.take(rows)`, and join them with `Graph.concatenate`"
-            raise UserError(f"{self.name}: expected a graph of {n_rows} rows as in the arrays, got {graph}. {advice}.")
-        return graph
+        return batched_obs, is_batched
 
     @abstractmethod
     def act(
@@ -221,8 +207,8 @@ class Agent(ABC):
         """Create a Gymnasium environment that suits this agent.
 
         Args:
-            problem: a name such as `vm`, `module:Class`, or a `Problem`. Runs and pretrained agents default to the
-                problem and the parameters of their training.
+            problem: a name such as `vm`, `module:Class`, or a `Problem`. A run or a pretrained agent defaults to the
+                problem on which `evaluate` judges it, so a run's `[train_params]` do not apply.
             params: parameters that override these, and the options of `allocenv.make`, such as `render_mode`.
         """
         if problem is None:
@@ -245,10 +231,6 @@ class Agent(ABC):
     def fingerprint(self) -> str | None:
         """A hash of everything that determines the agent's actions; None if unknown, as for user-defined code."""
         return None
-
-
-def _is_batched(obs: Mapping[str, Array]) -> bool:
-    return np.ndim(obs["context"]) == 2
 
 
 class ObservationPolicy:

@@ -3,11 +3,14 @@
 The chance of acting is spread over many slots, and that of stopping lies on one. So stopping can be the single most
 likely action of a policy that nearly always acts. A young policy that took it would wait for ever. Instead, it stops
 only if the probability of that exceeds `Problem.min_stop_probability`.
+
+The rule belongs to a policy, which applies it in its own `predict`. An evaluation adds it to no agent.
 """
 
 import numpy as np
 
 from allocenv.core import FloatArray, Problem
+from allocenv.wrappers.spaces import StopRule
 
 
 def stop_action(problem: Problem, n_slots: int, n_placements: int) -> tuple[int, int]:
@@ -20,12 +23,12 @@ def stop_action(problem: Problem, n_slots: int, n_placements: int) -> tuple[int,
     return slot, placement
 
 
-def mask_unlikely_stop(slot_logits: FloatArray, problem: Problem) -> None:
+def mask_unlikely_stop(slot_logits: FloatArray, rule: StopRule) -> None:
     """Set the stop slot's logit to -inf in those rows of the masked `slot_logits` [B, S] that may not stop."""
-    if problem.min_stop_probability == 0.0:
+    stop_slot, threshold = rule
+    if threshold == 0.0:
         return
 
-    stop_slot, _ = stop_action(problem, slot_logits.shape[1], problem.sizes.placements)
     weights = np.exp(slot_logits - slot_logits.max(axis=1, keepdims=True))
-    is_unlikely = weights[:, stop_slot] <= problem.min_stop_probability * weights.sum(axis=1)
+    is_unlikely = weights[:, stop_slot] <= threshold * weights.sum(axis=1)
     slot_logits[is_unlikely, stop_slot] = -np.inf

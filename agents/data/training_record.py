@@ -54,6 +54,16 @@ class TrainingRecord:
         """The problem's parameters in training. Of a pretrained agent, only those that its weights require."""
         return self.usable_config.params_in_training if self.card is None else dict(self.card["offer"]["params"])
 
+    def judged_params(self, problem_class: type[Problem]) -> dict[str, Any]:
+        """Return the parameters with which `evaluate` plays the agent by default, without any data that is gone."""
+        if self.card is not None:
+            return self.params
+
+        params = dict(self.usable_config.params)
+        if self.has_its_data and all(Path(file).exists() for file in self.data.test):
+            params = self.data.test_params(params)
+        return params | self.interface(problem_class)
+
     def validate_class(self, problem_class: type[Problem]) -> None:
         """Raise UserError unless the agent was trained on this class, or on a variant of the same problem."""
         if not are_related(self.problem_class, problem_class):

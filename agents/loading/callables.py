@@ -17,7 +17,7 @@ class FunctionAgent(Agent):
     """A function that takes one observation, a dictionary of NumPy arrays, and returns the action as an integer."""
 
     acts_in_batches = False
-    lacks_stop_rule = True
+    required_keys = ()  # only the user's code knows what it reads
 
     def __init__(self, function: Callable[[Mapping[str, Array]], object], name: str) -> None:
         super().__init__(name)
@@ -48,7 +48,7 @@ class PredictorAgent(Agent):
     """An object with a `predict` method. The agent's state is a list with one predictor state per environment."""
 
     acts_in_batches = False
-    lacks_stop_rule = True
+    required_keys = ()  # only the user's code knows what it reads
 
     def __init__(self, predictor: Predictor, name: str) -> None:
         super().__init__(name)

@@ -23,7 +23,7 @@ class ModuleAgent(Agent):
     """
 
     acts_in_batches = False
-    lacks_stop_rule = True
+    required_keys = ("slots", "placements", "stage", "action_mask")  # for masking its scores
 
     def __init__(self, module: nn.Module, name: str) -> None:
         super().__init__(name)

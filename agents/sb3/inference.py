@@ -22,7 +22,7 @@ from allocenv.core.batch import Batch
 from allocenv.core.observation import FEATURE_KEYS, validate_finite
 from allocenv.core.solving.compiled import Chooser, LiveObservation
 from allocenv.jit import by_address, direct, kernel
-from allocenv.wrappers.spaces import PLACEMENT, two_step_space
+from allocenv.wrappers.spaces import PLACEMENT, StopRule, two_step_space
 
 SCORE_TOLERANCE = 1e-5  # relative; actions whose scores are closer than this are tied
 
@@ -42,10 +42,9 @@ class FrozenSetNetwork(NamedTuple):
     placement_in: FloatArray  # P -> W
     placement_head: FloatArray  # [3, W + 1, W]  from the placement, the chosen slot and the summary
     placement_score: FloatArray  # [W + 1]
-    has_stop_rule: bool  # whether its policy keeps the problem's; see `acting/stop_rule.py`
 
     @classmethod
-    def of(cls, extractor: SetExtractor, has_stop_rule: bool = False) -> "FrozenSetNetwork":
+    def of(cls, extractor: SetExtractor) -> "FrozenSetNetwork":
         """Return a copy of an extractor's current weights."""
         slot_in, _, slot_out, _ = extractor.of_slot
         bin_in, _, bin_out, _ = extractor.of_bin
@@ -62,7 +61,6 @@ class FrozenSetNetwork(NamedTuple):
             placement_in=_matrix(extractor.of_placement),
             placement_head=np.array([_matrix(layer) for layer in extractor.placement_score.first]),
             placement_score=_matrix(extractor.placement_score.last).ravel(),
-            has_stop_rule=has_stop_rule,
         )
 
     @property
@@ -103,9 +101,10 @@ class FrozenSetNetwork(NamedTuple):
 class FrozenSetPolicy(ObservationPolicy):
     """A `Batch` policy with an agent's most likely actions. It encodes a state once for both steps of a decision."""
 
-    def __init__(self, agent: Agent, network: FrozenSetNetwork) -> None:
+    def __init__(self, agent: Agent, network: FrozenSetNetwork, stop_rule: StopRule) -> None:
         super().__init__(agent)
         self.network = network
+        self.stop_rule = stop_rule
 
     def __call__(self, batch: Batch) -> IntArray:
         """Return the action (slot, placement) of each row, [B, 2]."""
@@ -114,8 +113,7 @@ class FrozenSetPolicy(ObservationPolicy):
         buffers = _Buffers.zeros(self.network, obs, batch.problem.sizes.placements)
 
         _score_all_slots(self.network, buffers, obs)
-        if self.network.has_stop_rule:
-            mask_unlikely_stop(buffers.slot_scores, batch.problem)
+        mask_unlikely_stop(buffers.slot_scores, self.stop_rule)
         slots = first_highest(buffers.slot_scores)
 
         features = batch.placement_features(slots)

@@ -27,6 +27,7 @@ from allocenv.core.solving import clock
 from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.jit import kernel
 from allocenv.jit.random import GOLDEN_GAMMA, scramble
+from allocenv.wrappers.spaces import stop_rule_of
 
 N_SLOTS = 4  # tried in each state
 N_PLACEMENTS = 2  # the placements that are tried for each chosen slot
@@ -118,7 +119,7 @@ class Beam:
 
     def _children(self, scores: Scores) -> tuple[Array, PartialPlans, Array]:
         """Return the parent [n] of each child worth a try, the children before their rewards, and their ranks [n]."""
-        mask_unlikely_stop(scores.slot_logits, self.problem)
+        mask_unlikely_stop(scores.slot_logits, stop_rule_of(self.problem))
         actions, gaps = likely_actions(scores)
 
         may_improve = self.plans.returns + scores.return_bounds > self._best_return + RETURN_TOLERANCE

@@ -18,11 +18,10 @@ from allocenv.agents.two_stage.compiled.kernels import FORBIDDEN
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation, Problem, Sizes
 from allocenv.core.batch import Batch
 from allocenv.core.graph.graph import GRAPH, Graph
-from allocenv.core.observation import FEATURE_KEYS
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.solving.compiled import CompilablePolicy, CompiledNetwork
 from allocenv.wrappers.conversion import from_dict
-from allocenv.wrappers.spaces import PLACEMENT
+from allocenv.wrappers.spaces import PLACEMENT, stop_rule_of
 from allocenv.wrappers.two_step import NO_CHOICE
 
 TIE = 1e-4  # on a view, the first of logits this close counts as the highest. So an exported file decides alike.
@@ -109,7 +108,7 @@ class TwoStagePolicy:
 
     def __call__(self, batch: Batch) -> IntArray:
         scores = self.score(batch)
-        mask_unlikely_stop(scores.slot_logits, batch.problem)
+        mask_unlikely_stop(scores.slot_logits, stop_rule_of(batch.problem))
 
         slots = self._pick(scores.slot_logits, self.slot_choices, batch.problem)
         placements = self._pick(scores.placement_logits(slots), self.placement_choices, batch.problem)
@@ -177,7 +176,7 @@ class TwoStageActor(Agent):
     def act(self, obs: Observations, state: Any, episode_start: Array | None, deterministic: bool) -> tuple[Array, Any]:
         slot_logits, placement_logits = self._logits(obs)
         if deterministic:
-            mask_unlikely_stop(slot_logits, self.problem)
+            mask_unlikely_stop(slot_logits, stop_rule_of(self.problem))
 
         slots = self._pick(slot_logits, deterministic)
         placements = self._pick(placement_logits, deterministic)
@@ -225,7 +224,6 @@ class TwoStageActor(Agent):
             slot_logits = scores.slot_logits.copy()  # the caller masks them
             return slot_logits, lambda slots, mask: np.where(mask, scores.placement_logits(slots), FORBIDDEN)
 
-        obs = {**obs, **{key: np.ascontiguousarray(obs[key], np.float32) for key in FEATURE_KEYS}}
         # The scorer keeps the observation, so it needs a copy.
         observation = Observation._make(array.copy() for array in from_dict(obs))
         if self._scorer is None or not self._scorer.fits(observation):

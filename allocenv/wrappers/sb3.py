@@ -32,7 +32,7 @@ from allocenv.wrappers.ignored_mask import IllegalActionCounter
 from allocenv.wrappers.info import Info, metric_infos
 from allocenv.wrappers.rendering import RENDER_FPS, RENDER_MODES, render_image, render_row, validate_render_mode
 from allocenv.wrappers.single import instance_option
-from allocenv.wrappers.spaces import action_space, n_choices, observation_space, two_step_space
+from allocenv.wrappers.spaces import action_space, observation_space, stop_rule_of, two_step_actions, two_step_space
 from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
 
 
@@ -262,7 +262,7 @@ class TwoStepVecEnv(AllocVecEnv):
 
     def _single_spaces(self) -> tuple[spaces.Space[Any], spaces.Space[Any]]:
         sizes = self.problem.sizes
-        return two_step_space(sizes), spaces.Discrete(n_choices(sizes))
+        return two_step_space(sizes), two_step_actions(sizes, stop_rule_of(self.problem))
 
     def _reset_batch(self, seed: int | None) -> None:
         self.two_step.reset(seed)

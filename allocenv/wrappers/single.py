@@ -13,14 +13,29 @@ from allocenv.core.batch import Batch
 from allocenv.core.graph.graph import GRAPH
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.errors import UserError
-from allocenv.wrappers.conversion import ObsDict, action_masks, as_indices, as_pairs, as_problem, validate_is_reset
+from allocenv.wrappers.conversion import (
+    MAX_INDEX,
+    ObsDict,
+    action_masks,
+    as_indices,
+    as_pairs,
+    as_problem,
+    validate_is_reset,
+)
 from allocenv.wrappers.env_spec import env_spec
 from allocenv.wrappers.graphs import ITEM_REWARDS, GraphObserver
 from allocenv.wrappers.ignored_mask import IllegalActionCounter
 from allocenv.wrappers.info import Info, metric_infos
 from allocenv.wrappers.rendering import HUMAN, RENDER_FPS, RENDER_MODES, render_row, validate_render_mode
 from allocenv.wrappers.seeding import validate_seed
-from allocenv.wrappers.spaces import PLACEMENT, action_space, n_choices, observation_space, two_step_space
+from allocenv.wrappers.spaces import (
+    PLACEMENT,
+    action_space,
+    observation_space,
+    stop_rule_of,
+    two_step_actions,
+    two_step_space,
+)
 from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
 
 
@@ -169,7 +184,7 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
 
     def _apply(self, action: ArrayLike) -> Outcome:
         # The two common types of action take a fast path, which skips the conversions and checks of `Batch.step`.
-        if self._has_one_slot and isinstance(action, (int, np.integer)):
+        if self._has_one_slot and isinstance(action, (int, np.integer)) and 0 <= action <= MAX_INDEX:
             self._action_buffer[0, 1] = action
         elif not self._has_one_slot and isinstance(action, np.ndarray) and action.shape == (2,):
             self._action_buffer[0] = as_indices(action)
@@ -233,7 +248,8 @@ class TwoStepEnv(AllocEnv):
         return mask
 
     def _spaces(self) -> tuple[spaces.Dict, spaces.Space[Any]]:
-        return two_step_space(self.problem.sizes), spaces.Discrete(n_choices(self.problem.sizes))
+        sizes = self.problem.sizes
+        return two_step_space(sizes), two_step_actions(sizes, stop_rule_of(self.problem))
 
     def _has_decided(self) -> BoolArray:
         return self.two_step.is_between_decisions

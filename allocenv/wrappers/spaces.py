@@ -3,10 +3,12 @@
 S is the number of slots, N of bins, V of variants, and P of features per placement.
 """
 
+from typing import TypeAlias
+
 import numpy as np
 from gymnasium import spaces
 
-from allocenv.core import Sizes
+from allocenv.core import Problem, Sizes
 
 # A user's features may have any unit. The bound is finite because environment checkers reject infinity.
 FEATURE_BOUND = 1e12
@@ -14,6 +16,11 @@ FEATURE_BOUND = 1e12
 # The values of `stage`: what is chosen next
 SLOT = 0
 PLACEMENT = 1
+
+#: The slot that stops or waits (-1 for the last, at any size), and the probability that it must exceed to be taken.
+#: It is a plain tuple, so that a model that Stable-Baselines3 has stored needs no class of ours.
+StopRule: TypeAlias = tuple[int, float]
+NO_STOP_RULE: StopRule = (-1, 0.0)
 
 
 def state_space(sizes: Sizes) -> spaces.Dict:
@@ -55,6 +62,19 @@ def two_step_space(sizes: Sizes) -> spaces.Dict:
             "action_mask": spaces.MultiBinary(n_choices(sizes)),
         }
     )
+
+
+def two_step_actions(sizes: Sizes, stop_rule: StopRule) -> spaces.Discrete:
+    """Return the action space of the two-step form. A policy finds the problem's `stop_rule` in it."""
+    space: spaces.Discrete = spaces.Discrete(n_choices(sizes))
+    space.stop_rule = stop_rule  # type: ignore[attr-defined]
+    return space
+
+
+def stop_rule_of(problem: Problem) -> StopRule:
+    """Return the rule by which a policy's most likely actions include the problem's `noop_action`."""
+    slot, _ = problem.noop_action
+    return -1 if slot == problem.sizes.slots - 1 else int(slot), float(problem.min_stop_probability)
 
 
 def n_choices(sizes: Sizes) -> int:

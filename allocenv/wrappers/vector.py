@@ -32,7 +32,7 @@ from allocenv.wrappers.ignored_mask import IllegalActionCounter
 from allocenv.wrappers.info import Info, vector_metric_infos
 from allocenv.wrappers.rendering import RENDER_FPS, VECTOR_RENDER_MODES, render_row, validate_render_mode
 from allocenv.wrappers.seeding import Seeds, batch_seed, row_generators
-from allocenv.wrappers.spaces import action_space, n_choices, observation_space, two_step_space
+from allocenv.wrappers.spaces import action_space, observation_space, stop_rule_of, two_step_actions, two_step_space
 from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
 
 ILLEGAL_INDEX = -1  # never a valid slot or placement
@@ -315,7 +315,7 @@ class TwoStepVectorEnv(AllocVectorEnv):
 
     def _single_spaces(self) -> tuple[spaces.Dict, spaces.Space[Any]]:
         sizes = self.problem.sizes
-        return two_step_space(sizes), spaces.Discrete(n_choices(sizes))
+        return two_step_space(sizes), two_step_actions(sizes, stop_rule_of(self.problem))
 
     def _start_episodes(self, rows: list[int], instances: Sequence[Instance] | None = None) -> None:
         super()._start_episodes(rows, instances)

@@ -77,11 +77,18 @@ def probabilities(agent, problem=None, **params):
     return projections
 
 
+def rules_in_training(agent):
+    """Return the [train_params] that apply to a stored set too. The probabilities were recorded with them."""
+    unused_names = {"source", *allocenv.PROBLEMS[agent.config.problem].generator_params}
+    return {name: value for name, value in agent.config.train_params.items() if name not in unused_names}
+
+
 def run(folder, instances, has_probabilities):
     last = f"{folder}/checkpoints/last"
     found = episodes(last, None, instances) | {"chosen_step": allocenv.load(folder).checkpoint.step}
     if has_probabilities:
-        found["probabilities"] = probabilities(allocenv.load(last), source=instances)
+        agent = allocenv.load(last)
+        found["probabilities"] = probabilities(agent, **rules_in_training(agent), source=instances)
     return found
 
 
@@ -121,11 +128,17 @@ def weights(file, problem, instances, params):
 
 
 def sb3_model(file, algorithm, problem, instances, params, training_params):
-    """Open a zip with allocenv, and then with Stable-Baselines3, which goes on learning."""
-    found = episodes(problem, file, instances, params)
+    """Open a zip with allocenv, and then with Stable-Baselines3, which goes on learning.
 
+    The episodes were recorded with the problem's stop rule. A zip that has none gets it as the changelog says.
+    """
     algorithm_class = getattr(stable_baselines3, algorithm, None) or getattr(sb3_contrib, algorithm)
-    model = algorithm_class.load(file, allocenv.make_sb3(problem, n_envs=2, **training_params))
+    envs = allocenv.make_sb3(problem, n_envs=2, **training_params)
+    algorithm_class.load(file, custom_objects={"action_space": envs.action_space}).save("with_stop_rule.zip")
+    found = episodes(problem, "with_stop_rule.zip", instances, params)
+    assert episodes(problem, file, instances, params).keys() == found.keys()
+
+    model = algorithm_class.load(file, envs)
     found["steps"] = model.num_timesteps
     model.learn(16, reset_num_timesteps=False)
     return found

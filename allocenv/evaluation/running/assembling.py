@@ -26,7 +26,6 @@ from allocenv.evaluation.running.notes import (
     method_notes,
     own_tuning_cautions,
     range_cautions,
-    stop_rule_cautions,
     time_notes,
 )
 from allocenv.evaluation.running.runner import MethodRunner
@@ -81,9 +80,9 @@ def results_without_rows(
             *job.environment_notes(),
             *job.objective_notes(methods),
             *job.outside_training_notes(),
+            *job.suitability_notes(),
             *job.unequal_terms_notes(),
             *exposure_cautions(setting, exposures),
-            *stop_rule_cautions(job),
             *own_tuning_cautions(job),
             *method_notes(job, methods),
         ),

@@ -4,7 +4,6 @@ from collections.abc import Mapping, Sequence
 
 import numpy as np
 
-from allocenv.agents.acting.agent import Agent, ObservationPolicy
 from allocenv.agents.data.feature_ranges import describe_departures, ranges_in_plans
 from allocenv.core.reporting.rows import Row, methods_of
 from allocenv.evaluation.inputs.setting import problem_for
@@ -66,27 +65,6 @@ def range_cautions(job: EvaluationJob, rows: Sequence[Row]) -> list[Note]:
             text = f"these instances are unlike those that {name} was trained on. {departures}"
             cautions.append(Note(text, Weight.CAUTION))
     return cautions
-
-
-def stop_rule_cautions(job: EvaluationJob) -> list[Note]:
-    """Return a caution about the agents that play under other terms than those which keep the problem's stop rule."""
-    threshold = job.setting.problem.min_stop_probability
-
-    def lacks_rule(agent: Agent) -> bool:
-        policy = agent.policy(problem_for(agent, job.setting.problem))
-        return isinstance(policy, ObservationPolicy) and policy.agent.lacks_stop_rule
-
-    names = [
-        name for name, runs in job.agents.items() if threshold and name not in job.own_rules and lacks_rule(runs[0])
-    ]
-    if not names:
-        return []
-
-    text = (
-        f"the stop rule cannot apply to {', '.join(names)}, for lack of probabilities of the legal actions. "
-        f"Agents that have them wait or stop only above a probability of {threshold:g}."
-    )
-    return [Note(text, Weight.CAUTION)]
 
 
 def own_tuning_cautions(job: EvaluationJob) -> list[Note]:

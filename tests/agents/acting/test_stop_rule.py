@@ -1,14 +1,17 @@
-"""An agent's most likely actions include waiting only if that is by far the likeliest, whichever agent it is."""
+"""An agent's most likely actions include waiting only if that is by far the likeliest. The rule is the policy's own."""
 
 import numpy as np
 import pytest
 import torch
+from sb3_contrib import MaskablePPO
+from stable_baselines3.common.utils import obs_as_tensor
 
 import allocenv
 from allocenv.agents.acting.stop_rule import mask_unlikely_stop
 from allocenv.agents.config import RunConfig
 from allocenv.core.batch import Batch
 from allocenv.problems.registry import make_problem
+from allocenv.wrappers.spaces import stop_rule_of
 from allocenv.wrappers.two_step import TwoStepBatch
 from tests.support.training import SMALL_PARAMS, untrained_agent
 
@@ -42,16 +45,16 @@ def test_a_stop_is_masked_unless_it_is_very_likely_or_the_only_choice():
     problem = make_problem("vm", **SMALL_PARAMS["vm"])
     logits = np.log(np.array([[0.2, 0.1, 0.7], [0.06, 0.04, 0.9], [1e-30, 1e-30, 1.0]], np.float32))
 
-    mask_unlikely_stop(logits, problem)
+    mask_unlikely_stop(logits, stop_rule_of(problem))
 
     assert logits.argmax(axis=1).tolist() == [0, 2, 2]
 
 
-@pytest.mark.parametrize("tables", AGENTS.values(), ids=AGENTS)
-def test_an_agent_waits_exactly_if_the_probability_of_that_is_high(tables):
+@pytest.mark.parametrize("name", ["two_stage", "set_policy"])
+def test_an_agent_waits_exactly_if_the_probability_of_that_is_high(name):
     n_overruled = 0
     n_waits = 0
-    for agent in agents_with_random_weights(tables):
+    for agent in agents_with_random_weights(AGENTS[name]):
         wait, _ = agent.problem.noop_action
         batch, obs = first_states(agent.problem)
         probabilities = agent.actor().batch_probabilities(obs)
@@ -81,12 +84,14 @@ def test_a_q_network_takes_its_highest_value_also_when_it_is_compiled():
     assert n_waits > 0
 
 
-def test_a_model_that_the_user_has_made_acts_as_its_own_predict_does():
-    for agent in agents_with_random_weights(AGENTS["flat_policy"]):
-        _, obs = first_states(agent.problem)
+@pytest.mark.parametrize("name", ["set_policy", "flat_policy"])
+def test_a_model_that_the_user_has_made_acts_as_its_own_predict_does(name):
+    for agent in agents_with_random_weights(AGENTS[name]):
+        batch, obs = first_states(agent.problem)
         expected, _ = agent.model.predict(obs, deterministic=True, action_masks=obs["action_mask"].astype(bool))
 
         assert allocenv.load(agent.model).predict(obs, deterministic=True)[0].tolist() == expected.tolist()
+        assert allocenv.load(agent.model).policy(agent.problem)(batch)[:, 0].tolist() == expected.tolist()
 
 
 @pytest.mark.parametrize("name", ["set_policy", "flat_policy"])
@@ -99,11 +104,28 @@ def test_a_model_and_its_file_are_evaluated_as_their_run_is(name, tmp_path):
             assert allocenv.load(source).policy(agent.problem)(batch).tolist() == agent.policy()(batch).tolist()
 
 
-@pytest.mark.slow
-def test_a_table_names_the_agents_to_which_the_rule_cannot_apply():
-    agents = {name: next(agents_with_random_weights({"agent": name})).model for name in ("maskable_ppo", "dqn")}
-    agents["function"] = lambda obs: obs["action_mask"].argmax()
+def test_the_rule_is_saved_with_the_model_and_holds_in_its_forward_pass_too(tmp_path):
+    for agent in agents_with_random_weights(AGENTS["set_policy"]):
+        _, obs = first_states(agent.problem)
+        expected = agent.actor().predict(obs)[0].tolist()
+        agent.model.save(tmp_path / "model.zip")
+        model = MaskablePPO.load(tmp_path / "model.zip")
 
-    results = allocenv.evaluate("task", agents, against=[], limit=1, **SMALL_PARAMS["task"])
+        assert model.predict(obs, deterministic=True)[0].tolist() == expected
+        assert model.policy(obs_as_tensor(obs, model.device), deterministic=True)[0].tolist() == expected
 
-    assert "the stop rule cannot apply to dqn, function," in str(results)
+
+def test_the_rule_follows_a_subclass_of_the_policy_to_another_size():
+    class OwnPolicy(allocenv.SetPolicy):
+        pass
+
+    model = MaskablePPO(OwnPolicy, allocenv.make("task", **SMALL_PARAMS["task"]), seed=0)
+    problem = make_problem("task", **SMALL_PARAMS["task"] | {"n_slots": 2})
+    _, obs = first_states(problem)
+    wait, _ = problem.noop_action
+
+    for agent in agents_with_random_weights(AGENTS["set_policy"]):
+        model.policy.load_state_dict(agent.weights())
+        should_wait = allocenv.load(model).action_probabilities(obs)[:, wait] > problem.min_stop_probability
+
+        assert (allocenv.load(model).predict(obs)[0] == wait).tolist() == should_wait.tolist()
