@@ -18,13 +18,10 @@ from allocenv.agents.engines.options import EngineOptions
 from allocenv.core import Problem
 from allocenv.core.instances.instance_sets import TEST
 from allocenv.core.solving.clock import validate_seconds
+from allocenv.evaluation.inputs.against import FOR_VERDICT, MAIN, Against, parse_against
 from allocenv.evaluation.inputs.baselines import (
-    FOR_VERDICT,
-    MAIN,
-    UNASKED,
     is_baseline_name,
     pretrained_starts,
-    split_own_rules,
 )
 from allocenv.evaluation.inputs.setting import Instances, choose_setting
 from allocenv.evaluation.inputs.subjects import Subject, find_subjects
@@ -317,12 +314,9 @@ def evaluate(
     requests = ((SAMPLED, sampled, samples), (BEAM, beam, beam_width))
     searches = {search: size for search, is_asked, size in requests if is_asked or size}
     asks_for_verdicts = agent_groups or subjects[0].runs or len(subjects) > 1
-    if against is None:
-        against = FOR_VERDICT if asks_for_verdicts and not searches else MAIN
-
-    baseline_names, own_rules = split_own_rules(against)
-    if asks_for_verdicts and MAIN in baseline_names.split(","):
-        baseline_names += f",{UNASKED}"  # its own name, such as `two_stage`, could be taken for the user's run
+    baselines, own_rules = parse_against(MAIN if against is None else against, beside_agents=bool(asks_for_verdicts))
+    if against is None and asks_for_verdicts and not searches:
+        baselines = FOR_VERDICT
 
     rule_groups = {}
     if own_rules:
@@ -346,7 +340,7 @@ def evaluate(
         job = EvaluationJob(
             setting=setting_with(limit),
             agents=groups | rule_groups,
-            against=baseline_names,
+            against=baselines,
             seconds=seconds,
             seed=seed,
             seeds=seeds,
@@ -412,7 +406,8 @@ def watch(
     groups = subject.agent_groups({} if baseline else _agent_groups(agent))
     params_for_files = partial(_params_for_files, subject)
     setting = choose_setting(subject.problem, subject.params, instances, N_CANDIDATES, groups, params_for_files)
-    (job,) = plan_jobs([subject], lambda _: EvaluationJob(setting, groups, NAIVE, 1.0, seed=0, seeds=1), reference=None)
+    job = EvaluationJob(setting, groups, Against((NAIVE,)), seconds=1.0, seed=0, seeds=1)
+    (job,) = plan_jobs([subject], lambda _: job, reference=None)
 
     with progress_bar(report_console(force_jupyter=False, quiet=not progress)) as show_progress:
         return animate(job, baseline, frames, show_progress)

@@ -377,7 +377,7 @@ def test_evaluate_plays_the_main_baselines_on_a_generated_file(name, generated_f
     problem = allocenv.make_problem(name)
     baselines = spec_of(problem).report.baselines(problem)
     further_methods = {*baselines.rivals, *baselines.also_shown}  # rivals play on a user's data
-    expected = {*baselines._replace(rivals=None, also_shown=None, pretrained_holds=None), *further_methods} - {None}
+    expected = {*baselines._replace(rivals=None, also_shown=None), *further_methods} - {None}
     assert set(read_results(tmp_path / "results").methods) == expected
     assert f"{generated_file} (user-supplied data)" in " ".join(out.split())
     assert max(len(line) for line in out.splitlines() if "─" in line) <= 100

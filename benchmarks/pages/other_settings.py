@@ -16,6 +16,8 @@ import allocenv
 from allocenv.agents.config import format_assignments
 from allocenv.agents.solvers.pretrained import pretrained_solvers
 from allocenv.core.reporting.statistics import difference_interval
+from allocenv.evaluation.inputs.against import FOR_VERDICT
+from allocenv.evaluation.inputs.baselines import unsuited_agent
 from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.problems.registry import spec_of
 from allocenv.utils.files.io import write_atomically
@@ -184,8 +186,7 @@ def default_agent(grid: Grid, params: Params) -> str | None:
     baselines_for = spec_of(problem).report.baselines
     assert baselines_for is not None
 
-    baselines = baselines_for(problem)
-    return baselines.pretrained if baselines.pretrained_holds else None
+    return None if unsuited_agent(problem, FOR_VERDICT) else baselines_for(problem).pretrained
 
 
 def _rows_of(grid: Grid, outcomes: Mapping[str, Outcome]) -> Iterator[list[str]]:

@@ -7,7 +7,13 @@ from pathlib import Path
 import pytest
 
 import allocenv
-from allocenv.evaluation.inputs.baselines import FOR_VERDICT, MAIN, available_baselines, choose_baselines
+from allocenv.agents.config.layers import ConfigLayers
+from allocenv.agents.engines.fine_tuning import adapt
+from allocenv.agents.files.model_cards import model_cards
+from allocenv.agents.solvers.suitability import suitability
+from allocenv.evaluation.inputs.against import MAIN, parse_against
+from allocenv.evaluation.inputs.baselines import available_baselines, choose_baselines
+from allocenv.utils.notes import Weight
 from benchmarks.pages import other_settings
 from benchmarks.pages.other_settings import GRIDS
 from tests.support.notes import words
@@ -37,10 +43,10 @@ def test_an_agent_joins_unasked_only_where_it_holds_and_on_request_anywhere(name
     problem = allocenv.make_problem(name, **params)
     available = available_baselines(problem, problem.validation_instances(1))
 
-    def plays(against):
-        return agent in choose_baselines(problem, available, against).values()
+    def plays(against, beside_agents=False):
+        return agent in choose_baselines(problem, available, parse_against(against, beside_agents)[0]).values()
 
-    assert plays(MAIN) == plays(FOR_VERDICT) == holds
+    assert plays(MAIN) == plays(MAIN, beside_agents=True) == holds
     assert all(map(plays, (agent, f"main,{agent}", "pretrained", "main,pretrained", "naive,heuristic,pretrained")))
 
 
@@ -65,6 +71,46 @@ def test_a_table_says_how_to_add_the_agent_that_it_has_left_out(against):
 
     assert ("--against main,members" in words(results.notes)) == ("members" not in results.methods)
     assert ("members" in results.methods) == (against != "main")
+
+
+UNSUITED = {"accounting": "free", "max_requests": 200}
+OBJECTION = "holds only where the accounting is charged or background, and here it is free"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("named", [{"against": "naive,two_stage"}, {"agents": "storage_two_stage", "against": "naive"}])
+def test_an_unsuited_agent_that_you_name_gets_a_caution_with_the_reason(named):
+    results = allocenv.evaluate("storage", limit=1, progress=False, **named, **UNSUITED)
+
+    assert [note.weight for note in results.notes if OBJECTION in note.text] == [Weight.CAUTION]
+
+
+@pytest.mark.slow
+def test_watch_shows_an_unsuited_agent_only_if_you_name_it_and_then_says_so():
+    unasked = allocenv.watch("storage", frames=2, progress=False, **UNSUITED)
+    asked = allocenv.watch("storage", agent="two_stage", frames=2, progress=False, **UNSUITED)
+
+    assert "pretrained" not in unasked.caption
+    assert OBJECTION in repr(asked)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("init", [None, "storage_two_stage"])
+def test_a_run_starts_from_an_unsuited_agent_only_if_you_name_it_and_then_says_so(init, tmp_path, succeeds):
+    succeeds("data", "generate", "storage", "--requests", 2_000, "--out", tmp_path / "trace.csv")
+    layers = ConfigLayers.read("storage", {"params.accounting": "free", **({"init": init} if init else {})})
+
+    adapted = adapt(layers, str(tmp_path / "trace.csv"), lambda *arguments: {})
+
+    assert adapted.config.init == init
+    assert any(OBJECTION in note for note in adapted.notes)
+
+
+@pytest.mark.parametrize("name", model_cards())
+def test_each_agent_suits_the_problem_that_it_is_offered_for(name):
+    card = model_cards()[name]
+
+    assert suitability(name, allocenv.make_problem(card["problem"], **card["offer"]["params"])) == (True, "")
 
 
 def test_the_page_shows_the_stored_grid():
@@ -98,7 +144,7 @@ def fine_tuned_run(tmp_path_factory):
 
 
 def start_row(run):
-    results = allocenv.evaluate("task", {"mine": run}, against=FOR_VERDICT, limit=2, progress=False)
+    results = allocenv.evaluate("task", {"mine": run}, limit=2, progress=False)
     return results.checkpoints["mine"][0].start_row
 
 

@@ -25,7 +25,6 @@ class Baselines(NamedTuple):
         rivals: heuristics that may be better than `rule` with other parameters or on other data. There they play too,
             and the best of them scores 1.
         also_shown: further methods for the default table, such as that of the paper from which the problem comes.
-        pretrained_holds: whether the pretrained agent suits these parameters. If not, it plays only on request.
     """
 
     naive: str
@@ -35,7 +34,6 @@ class Baselines(NamedTuple):
     second_rule: str | None = None
     rivals: tuple[str, ...] = ()
     also_shown: tuple[str, ...] = ()
-    pretrained_holds: bool = True
 
 
 class OwnTable(NamedTuple):
@@ -92,6 +90,7 @@ class Report(NamedTuple):
         metric_labels: what the HTML report calls each metric, with its unit. By default it shows the metric's name.
         outside_training: (problem, an agent's parameters in training) -> a difference between the two that may
             impair the agent, in words that follow "was trained"; empty if there is none.
+        traits: (problem) -> the facts about a setting, by name, by which a model card says where its agent holds.
         missing_power: (the problem as a method plays it, the name of a baseline or of a run's agent) -> what other
             methods may do and this one may not, in words that follow "cannot"; empty if there is nothing.
         best_known: the best known objective by the name of an instance, with its natural sign. Tables then show gaps.
@@ -114,3 +113,4 @@ class Report(NamedTuple):
     advice_caveat: str = ""
     more_data_hint: str = ""
     clock: Clock = DECISIONS
+    traits: Callable[[Any], Mapping[str, object]] = lambda problem: {}

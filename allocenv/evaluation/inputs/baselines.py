@@ -2,7 +2,7 @@
 
 import math
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any, TypeAlias
@@ -11,7 +11,8 @@ from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config import format_assignments
 from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.solvers.portfolio import default_portfolio
-from allocenv.agents.solvers.pretrained import pretrained_obstacle, pretrained_rows, pretrained_solvers
+from allocenv.agents.solvers.pretrained import pretrained_rows, pretrained_solvers
+from allocenv.agents.solvers.suitability import Suitability, suitability
 from allocenv.core import Instance, Problem
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.reporting.score import ObjectiveLabel
@@ -19,19 +20,15 @@ from allocenv.core.solving.resampling import RESAMPLING
 from allocenv.core.solving.rollout import PolicySolver
 from allocenv.core.solving.solver import ORACLE, Solution, SolverOptions, SolverSpec
 from allocenv.evaluation import kinds
+from allocenv.evaluation.inputs.against import MAIN, ROLES, Against
 from allocenv.evaluation.kinds import RANDOM
 from allocenv.heuristics import GENERAL_SOLVERS, ORACLE_GREEDY, random_legal
 from allocenv.planner import as_solver
 from allocenv.problems.registry import built_in, is_user_defined, solvers_of, spec_of
 from allocenv.problems.score_scale import scale_methods
-from allocenv.utils.code.imports import is_import_path
 from allocenv.utils.display.spelling import parse_names
 from allocenv.utils.errors import ArgumentError, UserError
 
-MAIN = "main"  # in `against`: the naive method, the best rule, the best search and the pretrained agent
-ROLES = (MAIN, kinds.NAIVE, kinds.HEURISTIC, kinds.PRETRAINED)  # in `against`, these stand for methods of each problem
-UNASKED = f"unasked {kinds.PRETRAINED}"  # that role if we add it and not the user: the agent plays only where it holds
-FOR_VERDICT = ",".join([kinds.NAIVE, kinds.HEURISTIC, UNASKED])  # all that the verdict on an agent needs
 PUBLISHED_PREFIX = "published_"  # of the rows with results from the literature
 
 KIND_BY_ROLE = {"anytime": kinds.SEARCH, "external": kinds.SEARCH, "exact": kinds.EXACT}
@@ -49,23 +46,13 @@ def available_baselines(problem: Problem, instances: Sequence[Instance]) -> dict
     return baselines | pretrained_solvers(problem) | _published_results(problem, instances)
 
 
-def split_own_rules(against: object) -> tuple[str, list[object]]:
-    """Return the built-in names in `against`, with commas, and the user's functions, also those as `module:name`."""
-    entries: list[object] = []
-    for entry in against if isinstance(against, Iterable) and not isinstance(against, str) else [against]:
-        entries += map(str.strip, entry.split(",")) if isinstance(entry, str) else [entry]
-
-    names = [entry for entry in entries if isinstance(entry, str) and not is_import_path(entry)]
-    return ",".join(names), [entry for entry in entries if entry not in names]
-
-
 def choose_baselines(
-    problem: Problem, available: Mapping[str, SolverSpec], against: str, with_rivals: bool | None = None
+    problem: Problem, available: Mapping[str, SolverSpec], against: Against, with_rivals: bool | None = None
 ) -> dict[str, str]:
-    """Return the baselines that `against` stands for, by the names of their rows. It may include `ROLES`, or be `all`.
+    """Return the baselines that `against` stands for, by the names of their rows.
 
-    The role `pretrained` gives its row that name, unless the agent's own name is given too. `MAIN` and `UNASKED` have
-    the pretrained agent only where it holds. `scale_methods` describes `with_rivals`.
+    The role `pretrained` gives its row that name, unless the agent's own name is given too. `scale_methods` describes
+    `with_rivals`.
 
     Raises:
         UserError: a name is unknown, or its method does not suit the problem's parameters.
@@ -75,14 +62,11 @@ def choose_baselines(
     pretrained = [name for name in available if baselines_for and name == baselines_for(problem).pretrained]
     names_by_role = {kinds.NAIVE: [naive], kinds.HEURISTIC: rules, kinds.PRETRAINED: pretrained}
 
-    words = [word.strip() for word in against.split(",")]
     unsuited = unsuited_agent(problem, against)
     names = []
-    for name in words:
+    for name in against.names:
         if name == MAIN:
             names += [each for each in _main_baselines(problem, available, rules) if each != unsuited]
-        elif name == UNASKED:
-            names += [each for each in pretrained if each != unsuited]
         elif name in names_by_role and name not in available:
             names += names_by_role[name]
         else:
@@ -91,30 +75,32 @@ def choose_baselines(
         if name not in available and (refusal := why_left_out(problem, name)):
             raise ArgumentError(f"`against`: {refusal}")
 
+    if against.adds_pretrained:
+        names += [each for each in pretrained if each != unsuited]
     if not names:
-        raise ArgumentError(f"`against`: with these parameters, the problem has no method of the kind {against}.")
+        wanted = ",".join(against.names)
+        raise ArgumentError(f"`against`: with these parameters, the problem has no method of the kind {wanted}.")
 
     try:
         chosen = parse_names(",".join(names), available, "`against`")
     except UserError as error:
         raise ArgumentError(f"{error} The words {', '.join(ROLES)} suit every problem.") from None
 
-    renamed = set(pretrained) - set(words) if has_pretrained_role(against) else set()
+    renamed = set(pretrained) - set(against.names) if against.has_pretrained_role else set()
     return {kinds.PRETRAINED if name in renamed else name: name for name in chosen}
 
 
-def has_pretrained_role(against: str) -> bool:
-    """Return whether `against` has the role `pretrained`, be it from the user or from us."""
-    return not {kinds.PRETRAINED, UNASKED}.isdisjoint(map(str.strip, against.split(",")))
-
-
-def unsuited_agent(problem: Problem, against: str) -> str | None:
-    """Return the pretrained agent that a default in `against` leaves out, because it does not hold on the problem."""
+def unsuited_agent(problem: Problem, against: Against) -> str | None:
+    """Return the row of the pretrained agent that would play unasked, if it is left out because it does not suit."""
     baselines_for = spec_of(problem).report.baselines
-    is_default = not {MAIN, UNASKED}.isdisjoint(map(str.strip, against.split(",")))
-    if baselines_for is None or not is_default or baselines_for(problem).pretrained_holds:
-        return None
-    return baselines_for(problem).pretrained
+    row = baselines_for(problem).pretrained if baselines_for and against.has_default_agent else None
+    return row if row and row_suitability(row, problem).objection else None
+
+
+def row_suitability(row: str, problem: Problem) -> Suitability:
+    """Return the `suitability` of the pretrained agent behind a row of a table. Any other row suits."""
+    name = pretrained_rows(type(problem)).get(kinds.agent_of(row))
+    return Suitability(can_play=True) if name is None else suitability(name, problem)
 
 
 def is_baseline_name(problem_class: type[Problem], name: str) -> bool:
@@ -128,8 +114,9 @@ def why_left_out(problem: Problem, name: str) -> str:
 
     They suggest only parameters that leave the user's instances and objective as they are.
     """
-    if obstacle := pretrained_obstacle(kinds.agent_of(name), problem):
-        return f"{name} {obstacle}. Leave it out, or train an agent on this problem."
+    can_play, objection = row_suitability(name, problem)
+    if not can_play:
+        return f"{name} {objection}. Leave it out, or train an agent on this problem."
     if name == "greedy" and ORACLE_GREEDY in solvers_of(problem):
         reason = "greedy tries each decision, and so sees its outcome, unless the problem is `fully_observable`"
         return f"{reason}. Ask for {ORACLE_GREEDY}."

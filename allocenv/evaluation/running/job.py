@@ -7,21 +7,23 @@ from functools import cached_property
 import numpy as np
 
 from allocenv.agents.acting.agent import Agent
+from allocenv.agents.data.training_record import TrainingRecord
 from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.agents.files.training_summary import TrainingSummary
-from allocenv.agents.solvers.pretrained import pretrained_obstacle
+from allocenv.agents.solvers.suitability import suitability
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.clock import counted
 from allocenv.core.solving.room import with_room_for
 from allocenv.core.solving.solver import SolverOptions, stop_after
 from allocenv.evaluation import kinds
+from allocenv.evaluation.inputs.against import Against
 from allocenv.evaluation.inputs.baselines import (
     available_baselines,
     choose_baselines,
-    has_pretrained_role,
     kind_of,
     pretrained_start,
+    row_suitability,
     takes_one_pass,
     unsuited_agent,
 )
@@ -52,7 +54,7 @@ class EvaluationJob:
 
     setting: Setting
     agents: Mapping[str, Sequence[Agent]]  # row name -> one agent per training run
-    against: str
+    against: Against
     seconds: float
     seed: int
     seeds: int
@@ -88,7 +90,7 @@ class EvaluationJob:
 
         setting = self.setting
         options = (
-            self.against,
+            repr(self.against),
             self.seconds,
             self.seed,
             self.seeds,
@@ -187,8 +189,7 @@ class EvaluationJob:
         """Return a caution about any of these methods that were trained for another kind of objective."""
         problem = self.setting.problem
         trained_for = {name: method.trained_for for name, method in self.methods.items()}
-        for name, (agent, *_) in self.agents.items():
-            trained_for[name] = agent.training_record.make_problem().minimises if agent.training_record else ""
+        trained_for |= {name: record.make_problem().minimises for name, record in self._own_records().items()}
 
         names_by_objective: dict[str, list[str]] = {}
         for name, objective in trained_for.items():
@@ -204,10 +205,9 @@ class EvaluationJob:
         ]
 
     def outside_training_notes(self) -> list[Note]:
-        """Return a caution about the user's agents that trained in another setting, and a note if ours is left out."""
+        """Return a caution about the user's agents that trained in another setting."""
         training_params = {name: method.training_params for name, method in self.methods.items()}
-        for name, (agent, *_) in self.agents.items():
-            training_params[name] = agent.training_record.config.params_in_training if agent.training_record else None
+        training_params |= {name: record.config.params_in_training for name, record in self._own_records().items()}
 
         problem = self.setting.problem
         names_by_difference: dict[str, list[str]] = {}
@@ -215,23 +215,38 @@ class EvaluationJob:
             if params is not None and (difference := spec_of(problem).report.outside_training(problem, params)):
                 names_by_difference.setdefault(difference, []).append(name)
 
-        cautions = [
+        return [
             Note(
                 f"{_were_trained(names)} {difference}. An agent trained with these parameters may do better.",
                 Weight.CAUTION,
             )
             for difference, names in names_by_difference.items()
         ]
-        return [*cautions, *self._left_out_notes()]
 
-    def _left_out_notes(self) -> list[Note]:
+    def _own_records(self) -> dict[str, TrainingRecord]:
+        """Return how the first run of each of the user's agents was trained. Pretrained agents go by their cards."""
+        records = {name: agent.training_record for name, (agent, *_) in self.agents.items()}
+        return {name: record for name, record in records.items() if record and record.card is None}
+
+    def suitability_notes(self) -> list[Note]:
+        """Return a caution about each pretrained agent that plays where it does not suit, or a note that it is out."""
         problem = control_of(self.setting.problem)
-        row = unsuited_agent(problem, self.against)
-        if row is None or pretrained_obstacle(row, problem) or self.methods.keys() & {row, kinds.PRETRAINED}:
-            return []
+        names = {row: method.pretrained for row, method in self.methods.items() if kinds.agent_of(row) == row}
+        for row, (agent, *_) in self.agents.items():
+            names[row] = agent.training_record.name if agent.training_record and agent.training_record.card else ""
 
-        text = f"The pretrained agent does not suit this setting, so it is left out. --against main,{row} adds it."
-        return [Note(text, Weight.SETTING)]
+        notes = [
+            Note(f"{row} {objection}, so expect poor results.", Weight.CAUTION)
+            for row, name in names.items()
+            if name and (objection := suitability(name, problem).objection)
+        ]
+
+        left_out = unsuited_agent(problem, self.against)
+        if left_out is not None and not self.methods.keys() & {left_out, kinds.PRETRAINED}:
+            can_play, objection = row_suitability(left_out, problem)
+            remedy = f" --against main,{left_out} adds it." if can_play else ""
+            notes.append(Note(f"The pretrained agent {objection}, so it is left out.{remedy}", Weight.SETTING))
+        return notes
 
     def unequal_terms_notes(self) -> list[Note]:
         """Return a note on the methods that lack a power which others have. For heuristics alone, it is no caution."""
@@ -326,14 +341,14 @@ class EvaluationJob:
 
     def baselines(self) -> dict[str, Method]:
         """Return the baselines selected by `against`."""
-        if self.agents and not self.against.strip(", "):
+        if self.agents and not self.against.names:
             return {}
 
         problem = control_of(self.setting.problem)  # a variant's reward and features must not alter a baseline
         available = available_baselines(problem, [instance for _, instance in self.setting.instances])
 
         name_by_row = choose_baselines(problem, available, self.against, self.setting.with_rivals)
-        if has_pretrained_role(self.against):  # only a run's own start shows whether fine-tuning has helped
+        if self.against.has_pretrained_role:  # only a run's own start shows whether fine-tuning has helped
             starts = [name for name, spec in available.items() if spec.pretrained in self.pretrained_starts]
             starts = [name for name in starts if kinds.agent_of(name) == name]  # without their searches
             name_by_row |= {name: name for name in starts if name not in name_by_row.values()}

@@ -26,7 +26,6 @@ ORIGINS = {
     **dict.fromkeys([*REAL_SNAPSHOTS, *GOOGLE_PARTS], origin.REAL),
 }
 
-TRAINED_FOR = "fragment rate"  # what the pretrained agents minimise
 IGNORED_MOVE_PRICE = Note(
     "the objective leaves out move_price, so the ranking favours methods that ignore it, as the episodes of our "
     "pretrained agents do. To compare methods at equal cost, limit max_moves instead.",
@@ -38,7 +37,7 @@ def baselines(problem: VMRescheduling) -> Baselines:
     """Return the main baselines. The planner combines search and the exact solver, so neither does better."""
     solvers = solvers_for(problem)
     pretrained = "two_stage" if problem.has_engineered_graph else "vmr2l"
-    shared = Baselines("random", "greedy", "planner", pretrained, pretrained_holds=problem.minimises == TRAINED_FOR)
+    shared = Baselines("random", "greedy", "planner", pretrained)
     if not problem.places_vms and "look_ahead" not in solvers:  # as for emptying or balancing
         return shared._replace(rivals=("fewest_first",))
 

@@ -21,7 +21,6 @@ BASELINES = Baselines(
     pretrained="two_stage",
     rivals=("gittins", "index_vote", "adaptive_consistency"),
 )
-MAX_PRICE = 0.005  # for the pretrained agent, which has trained at 0.002 and is 7% behind at 0.02
 METRIC_LABELS = {
     "accuracy": "accuracy (fraction)",
     "tokens": "tokens per question (in mean samples)",
@@ -29,9 +28,9 @@ METRIC_LABELS = {
 }
 
 
-def baselines(problem: Voting) -> Baselines:
-    """Return the main baselines. The pretrained agent has learned to submit one answer, at the default price."""
-    return BASELINES._replace(pretrained_holds=problem.pass_at == 1 and problem.price <= MAX_PRICE)
+def traits(problem: Voting) -> dict[str, object]:
+    """Return the facts that decide where the pretrained agent holds."""
+    return {"number of submitted answers": problem.pass_at, "price": problem.price}
 
 
 def notes(problem: Voting, instances: Sequence[Questions]) -> list[Note]:
@@ -59,7 +58,8 @@ SPEC = ProblemSpec(
     origins=ORIGINS,
     own_data=OWN_DATA,
     report=Report(
-        baselines=baselines,
+        baselines=lambda problem: BASELINES,
+        traits=traits,
         notes=notes,
         metric_labels=METRIC_LABELS,
         clock=Clock.of_metric("samples per question", "samples"),

@@ -9,6 +9,7 @@ import allocenv
 from allocenv.agents.config import RunConfig, configs_for_problem
 from allocenv.agents.config.overrides import parse_assignments
 from allocenv.agents.solvers.pretrained import pretrained_solvers
+from allocenv.evaluation.inputs.against import Against
 from allocenv.evaluation.inputs.baselines import available_baselines, choose_baselines
 from allocenv.problems.descriptions import baseline_descriptions
 from allocenv.problems.registry import REGISTRY, spec_of
@@ -45,7 +46,7 @@ def refusals(name, params):
     messages = {}
     for method in [*baseline_descriptions(default), *pretrained_solvers(default)]:
         try:
-            choose_baselines(problem, available, method)
+            choose_baselines(problem, available, Against((method,)))
         except ArgumentError as error:
             messages[method] = str(error)
     return messages
