@@ -27,13 +27,24 @@ OPTIMIZERS = {
     "adam": Optimizer(torch.optim.Adam, {"eps": 1e-5, "fused": True}),  # `eps` as in SB3
 }
 
+#: Torch's optimisers that cannot train our networks. They go by name, since older versions lack some.
+_UNSUITED = {
+    "LBFGS": "needs a closure that computes the loss again, which Stable-Baselines3 does not pass",
+    "Muon": "takes only matrices, but the networks have biases too",
+    "SparseAdam": "takes only sparse gradients, but those of the networks are dense",
+}
+
 
 def find_optimizer(name: str) -> Optimizer:
     """Return a built-in optimiser, or the one named as `module:Class`. Raises UserError if there is none."""
     if name in OPTIMIZERS:
         return OPTIMIZERS[name]
     if is_import_path(name):
-        return Optimizer(import_subclass(name, torch.optim.Optimizer), {})
+        optimizer_class = import_subclass(name, torch.optim.Optimizer)
+        if optimizer_class.__module__.startswith("torch.") and optimizer_class.__name__ in _UNSUITED:
+            reason = _UNSUITED[optimizer_class.__name__]
+            raise UserError(f"agent_params.optimizer: {name} {reason}. Choose another, such as torch.optim:AdamW.")
+        return Optimizer(optimizer_class, {})
 
     expected = f"{', '.join(OPTIMIZERS)} or a class such as torch.optim:AdamW{did_you_mean(name, OPTIMIZERS)}"
     raise UserError(f"agent_params.optimizer: found {name!r}, expected {expected}.")

@@ -32,6 +32,9 @@ def choose_algorithm(agent_class: type[Any], params: Any) -> type[BaseAlgorithm]
         expected = f"a subclass of {built_in.__name__}"
         raise UserError(f"{agent_class.__name__}.algorithm: expected {expected}, got {algorithm.__name__}.")
 
+    if getattr(params, "sub_sampling_factor", 1) != 1 and is_from_sb3(algorithm.train):  # type: ignore[attr-defined]
+        raise UserError("agent_params.sub_sampling_factor: TRPO cannot use it on a dictionary of arrays. Leave it out.")
+
     validate_methods(algorithm)
     _validate_coefficients(algorithm, params)
     _validate_kwargs(algorithm, params)

@@ -5,8 +5,8 @@ from dataclasses import asdict, make_dataclass
 from typing import Annotated, Any, TypeAlias
 
 from msgspec import Meta
-from sb3_contrib import MaskablePPO
-from stable_baselines3 import PPO
+from sb3_contrib import QRDQN, MaskablePPO
+from stable_baselines3 import DQN, PPO
 from stable_baselines3.common.base_class import BaseAlgorithm
 from stable_baselines3.common.off_policy_algorithm import OffPolicyAlgorithm
 
@@ -46,6 +46,9 @@ _ARGUMENT_TYPES: dict[str, object] = {
     "target_update_interval": Annotated[int, Meta(ge=1, le=10**9)],
     "exploration_fraction": UnitInterval,
     "exploration_final_eps": UnitInterval,
+    "rms_prop_eps": Annotated[float, Meta(gt=0)],
+    "cg_damping": Coefficient,
+    "replay_buffer_kwargs": dict[str, Any],
 }
 
 #: The fallback type for unknown arguments.
@@ -111,6 +114,9 @@ def _replaced_defaults(algorithm: type) -> dict[str, Any]:
     defaults = {}
     if algorithm in (PPO, MaskablePPO):
         defaults.update(asdict(PPOParams()))
+    if algorithm in (DQN, QRDQN):
+        # `OffPolicyAgent` derives these from the size of the run.
+        defaults.update(batch_size=None, train_freq=None, target_update_interval=None)
     if is_from_sb3(algorithm):
         defaults["buffer_size"] = DEFAULT_BUFFER_SIZE
     return defaults

@@ -3,16 +3,28 @@
 from typing import Any
 
 import numpy as np
+from sb3_contrib import QRDQN
+from stable_baselines3 import DQN
 from stable_baselines3.common.buffers import ReplayBuffer
 from stable_baselines3.common.logger import Logger
 from stable_baselines3.common.off_policy_algorithm import OffPolicyAlgorithm
 from stable_baselines3.common.type_aliases import TrainFreq
 
 from allocenv.agents.config import RunConfig
+from allocenv.agents.sb3.arguments import algorithm_parameters
 from allocenv.agents.sb3.base import SB3Agent
 from allocenv.core import Array, Problem
 
 _BUFFER_FIELDS = ("observations", "next_observations", "actions", "rewards", "dones", "timeouts")
+
+# SB3's defaults for DQN, which suit one environment and a million steps
+STEPS_PER_UPDATE = 4
+MIN_BATCH_SIZE = 32
+MAX_TARGET_INTERVAL = 10_000  # in steps
+
+SAMPLES_PER_STEP = 2  # how often a step is learned from, on average
+MAX_BATCH_SIZE = 128  # up to which an update costs little more than the smallest
+TARGET_UPDATES = 200  # in a run; a reward moves back by one step with each
 
 
 class OffPolicyAgent(SB3Agent[OffPolicyAlgorithm]):
@@ -32,6 +44,18 @@ class OffPolicyAgent(SB3Agent[OffPolicyAlgorithm]):
         # A callback may save the model, which would pickle this agent with the patch.
         unsaved_names = [*self.model._excluded_save_params(), "_sample_action", "_excluded_save_params"]
         self.model._excluded_save_params = unsaved_names.copy  # type: ignore[method-assign]
+
+    def algorithm_kwargs(self) -> dict[str, Any]:
+        """Return the hyperparameters. Those of Q-learning that the config leaves open follow the size of the run."""
+        train = self.config.train
+        derived = {
+            "batch_size": min(max(SAMPLES_PER_STEP * train.n_envs, MIN_BATCH_SIZE), MAX_BATCH_SIZE),
+            "train_freq": max(STEPS_PER_UPDATE // train.n_envs, 1),  # SB3 counts a step of all environments as one
+            "target_update_interval": max(min(train.total_steps // TARGET_UPDATES, MAX_TARGET_INTERVAL), train.n_envs),
+        }
+        is_q_learning = issubclass(self.algorithm, DQN | QRDQN)
+        accepted_names = algorithm_parameters(self.algorithm) if is_q_learning else ()
+        return {name: value for name, value in derived.items() if name in accepted_names} | super().algorithm_kwargs()
 
     @property
     def replay_buffer(self) -> ReplayBuffer:
