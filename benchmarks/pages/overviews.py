@@ -5,15 +5,11 @@ python -m benchmarks.pages.overviews
 
 import json
 from pathlib import Path
-from typing import NamedTuple
 
-from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.score import ObjectiveLabel
-from allocenv.evaluation.analysis.summary import summarize
-from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.suite.files import leaderboard_records
 from allocenv.evaluation.suite.scoring.results import BenchmarkResults
-from allocenv.evaluation.suite.scoring.tables import NO_VALUE, objectives_grid
+from allocenv.evaluation.suite.scoring.tables import objectives_grid
 from allocenv.evaluation.suite.tasks import TASKS
 from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.problems.registry import make_problem
@@ -23,39 +19,12 @@ PAGES = ROOT / "docs" / "results"
 EXAMPLES_FILE = STORED / "examples.json"  # written by `benchmarks.learning.examples`
 
 
-class OutsideData(NamedTuple):
-    """A stored evaluation on public data, and its methods."""
-
-    title: str
-    evaluation: str
-    handwritten: str
-    search: str | None = None
-    agent: str = "two_stage"
-
-
-OUTSIDE_DATA = (
-    OutsideData("ByteDance's cluster, with simulated changes", "vm-instances", "look_ahead", "planner"),
-    OutsideData("Alibaba's GPU pods, placed by us", "vm-openb", "look_ahead"),
-    OutsideData("block traces: placement", "storage-real", "heat"),
-    OutsideData("block traces: migration", "storage-real-migration", "heat", agent="migration"),
-    OutsideData("DCMRTA's generated missions", "missions-dcmrta", "hardest_first", "annealing"),
-    OutsideData("HeteroMRTA's generated missions", "missions-heteromrta", "hardest_first", "annealing"),
-    OutsideData("taking aircraft apart", "missions-aircraft", "critical_path", "annealing"),
-    OutsideData("recorded answers: budget", "budget-boinf", "value_per_token"),
-    OutsideData("recorded answers: voting", "voting-instances", "index"),
-)
-
-
 def tables() -> dict[tuple[Path, str], str]:
     """Return each table by its page and the name of its marks."""
     results = BenchmarkResults(TASKS, leaderboard_records(TASKS))
 
     grids = {
         (PAGES / "leaderboard.md", "objectives"): _objectives_grid(results),
-        (PAGES / "other_settings.md", "outside_data"): (
-            ["data", "objective", "naive", "heuristic", "our agent", "search", "agent vs. heuristic"],
-            [_outside_row(data) for data in OUTSIDE_DATA],
-        ),
         (PAGES / "classical.md", "examples"): _examples_grid(),
     }
     return {place: markdown_grid(*grid) + "\n" for place, grid in grids.items()}
@@ -67,10 +36,10 @@ def _objectives_grid(results: BenchmarkResults) -> tuple[list[str], list[list[st
 
     rows = []
     for task in TASKS:
-        naive, handwritten, agent, _, search = agent_rows[task.name]
+        naive, heuristic, agent, _, search = agent_rows[task.name]
         _, _, linear, _, _ = linear_rows[task.name]
         label = _label(ObjectiveLabel.of(make_problem(task.problem, **task.params)))
-        rows.append([task.name, label, naive, handwritten, linear, agent, search])
+        rows.append([task.name, label, naive, heuristic, linear, agent, search])
     return ["task", "objective", "naive", "heuristic", "trained linear policy", "our agent", "search"], rows
 
 
@@ -78,19 +47,6 @@ def _objective_rows(results: BenchmarkResults, algorithm: str) -> dict[str, list
     """Return the cells of `objectives_grid` by the name of their task."""
     rows = objectives_grid(results, algorithm).rows
     return {task.name: cells for task, (_, *cells) in zip(results.tasks, rows, strict=True)}
-
-
-def _outside_row(data: OutsideData) -> list[str]:
-    results = read_results(STORED / data.evaluation)
-    summaries = {summary.method: summary for summary in summarize(results, data.handwritten)}
-    label = results.objective_label
-
-    methods = (results.naive, data.handwritten, data.agent, data.search)
-    cells = [
-        NO_VALUE if method is None else _number(label.natural(summaries[method].objective.mean)) for method in methods
-    ]
-    difference = format_difference(summaries[data.agent].difference, summaries[data.handwritten].objective.mean)
-    return [data.title, _label(label), *cells, difference]
 
 
 def _examples_grid() -> tuple[list[str], list[list[str]]]:
@@ -101,10 +57,6 @@ def _examples_grid() -> tuple[list[str], list[list[str]]]:
 
 def _label(label: ObjectiveLabel) -> str:
     return f"{label.name} {'↑' if label.higher_is_better else '↓'}"
-
-
-def _number(objective: float) -> str:
-    return f"{objective:#.4g}"
 
 
 def main() -> None:

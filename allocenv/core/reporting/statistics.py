@@ -83,25 +83,40 @@ def difference_interval(differences: Values, tail: float = TAIL) -> Interval:
 
 
 def one_per_source(values: Values, sources: Sequence[str]) -> Array:
-    """Return one value for each source of the values, such as the recording from which several instances were cut.
+    """Return the mean of each source of the values, such as the recording from which several instances were cut.
 
-    They have the mean of all values, and their t interval is the cluster-robust one (Liang and Zeger, 1986), so more
-    values of the same sources cannot make it narrow. For sources of equal size, they are the sources' means.
+    A source then has the same weight however many values it has. Weighted by size, a large one would pull the mean
+    to itself and so seem to have no error. Without any `sources`, the values are independent and stay as they are.
     """
     sample = np.asarray(values, np.float64)
-    names, source_of_value = np.unique(sources, return_inverse=True)
+    if len(sources) == 0:
+        return sample
 
-    deviations = np.bincount(source_of_value, weights=sample - sample.mean())
-    source_values: Array = sample.mean() + deviations * len(names) / len(sample)
-    return source_values
+    _, source_of_value, sizes = np.unique(sources, return_inverse=True, return_counts=True)
+    means: Array = np.bincount(source_of_value, weights=sample) / sizes
+    return means
+
+
+class Tally(NamedTuple):
+    """How often a method has won, tied and lost against another."""
+
+    wins: int
+    ties: int
+    losses: int
+
+    @classmethod
+    def of(cls, differences: Values) -> "Tally":
+        """Count paired differences of costs, of which the negative ones are wins."""
+        sample = np.asarray(differences, np.float64)
+        wins = int(np.sum(sample < -TIE_TOLERANCE))
+        ties = int(np.sum(np.abs(sample) <= TIE_TOLERANCE))
+        return cls(wins, ties, len(sample) - wins - ties)
 
 
 def win_rate(differences: Values) -> float:
     """Return the fraction of paired differences of costs that are negative. A tie counts as half."""
-    sample = np.asarray(differences, np.float64)
-    wins = sample < -TIE_TOLERANCE
-    ties = np.abs(sample) <= TIE_TOLERANCE
-    return float(np.mean(wins + 0.5 * ties))
+    tally = Tally.of(differences)
+    return (tally.wins + 0.5 * tally.ties) / sum(tally)
 
 
 def performance_profile(gaps: Values, thresholds: Values) -> Array:
@@ -113,12 +128,17 @@ def performance_profile(gaps: Values, thresholds: Values) -> Array:
 
 def margin_of_error(values: Values, tail: float = TAIL) -> float:
     """Return half the width of Student's t interval for the mean of independent values; 0 for a single value."""
-    from scipy.special import stdtrit
-
     n = len(values)
     if n < 2:
         return 0.0
-    return float(stdtrit(n - 1, 1 - tail) * np.std(values, ddof=1) / np.sqrt(n))
+    return float(t_quantile(n - 1, tail) * np.std(values, ddof=1) / np.sqrt(n))
+
+
+def t_quantile(degrees_of_freedom: float, tail: float = TAIL) -> float:
+    """Return the value of Student's t that is exceeded with the probability `tail`."""
+    from scipy.special import stdtrit
+
+    return float(stdtrit(degrees_of_freedom, 1 - tail))
 
 
 def interquartile_mean(values: Array, axis: int) -> Array:

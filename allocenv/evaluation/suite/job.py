@@ -14,6 +14,7 @@ from allocenv.agents.config.run import MAX_SEED
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.nn.threads import one_thread
 from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.core.reporting.statistics import one_per_source
 from allocenv.evaluation.running.runner import MAX_ERROR_LENGTH
 from allocenv.evaluation.suite.algorithms import Algorithm
 from allocenv.evaluation.suite.anchors import anchors_of, validate_anchors_hold
@@ -177,7 +178,7 @@ def _tested(record: Record, agent: Agent, track: str, exam: Exam, meter: Meter) 
     except Exception as error:
         return _with_error(record, track, error)
 
-    cost = float(costs.mean())
+    cost = float(one_per_source(costs, exam.anchors.sources).mean())
     label = ObjectiveLabel.of(exam.parts[0].problem)
     return replace(
         record,

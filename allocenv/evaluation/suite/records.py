@@ -14,6 +14,7 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.core.reporting.statistics import one_per_source
 from allocenv.evaluation.kinds import RANDOM
 from allocenv.evaluation.suite.anchors import Anchors
 from allocenv.utils.files.checksums import with_checksum
@@ -89,8 +90,13 @@ class Record:
     def scored(self, anchors: Mapping[str, Anchors]) -> "Record":
         """Return the record with the scores of its objectives, given its task's anchors by track."""
         label = ObjectiveLabel(higher_is_better=self.higher_is_better)
-        scores = {track: anchors[track].score(label.natural(objective)) for track, objective in self.objectives.items()}
-        return replace(self, scores=scores)
+        objectives = dict(self.objectives)
+        for track, instance_objectives in self.instance_objectives.items():
+            if sources := anchors[track].sources:  # an older record's mean has weighted them by their size
+                objectives[track] = float(one_per_source(instance_objectives, sources).mean())
+
+        scores = {track: anchors[track].score(label.natural(objective)) for track, objective in objectives.items()}
+        return replace(self, objectives=objectives, scores=scores)
 
     def stored_fields(self) -> dict[str, Any]:
         """Return what a file keeps of the record."""

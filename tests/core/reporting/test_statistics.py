@@ -93,9 +93,5 @@ def test_sources_of_equal_size_count_with_their_means():
     assert one_per_source([1.0, 10.0, 3.0, 20.0], ["a", "b", "a", "b"]) == pytest.approx([2.0, 15.0])
 
 
-def test_sources_of_any_size_give_the_plain_mean_and_the_cluster_robust_standard_error():
-    source_values = one_per_source([1.0, 2.0, 3.0, 6.0, 8.0], ["a", "a", "a", "b", "c"])
-
-    summed_deviations = np.array([-6.0, 2.0, 4.0])
-    assert source_values.mean() == pytest.approx(4.0)
-    assert source_values.var(ddof=1) / 3 == pytest.approx(3 / 2 * (summed_deviations**2).sum() / 5**2)
+def test_a_large_source_counts_no_more_than_a_small_one():
+    assert one_per_source([1.0, 2.0, 3.0, 6.0, 8.0], ["a", "a", "a", "b", "c"]) == pytest.approx([2.0, 6.0, 8.0])

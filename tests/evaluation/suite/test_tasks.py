@@ -11,6 +11,7 @@ from allocenv.agents.base import build_agent
 from allocenv.agents.config import RunConfig
 from allocenv.agents.two_stage.graph.linear_network import LinearGraphNetwork
 from allocenv.agents.two_stage.linear_network import LinearNetwork
+from allocenv.core.reporting.statistics import one_per_source
 from allocenv.evaluation.suite.anchors import N_PROBES, baseline_objectives, stored_anchors
 from allocenv.evaluation.suite.entries import as_algorithm
 from allocenv.evaluation.suite.files import collect_results
@@ -112,7 +113,7 @@ def test_the_anchors_hold_the_objective_of_every_instance(task):
         test_set = task.test_sets[track]
         for mean, objectives in [(anchors.naive, anchors.naive_objectives), (anchors.rule, anchors.rule_objectives)]:
             assert len(objectives) == test_set.size * len(test_set.variations)
-            assert objectives.mean() == pytest.approx(mean, rel=1e-6)
+            assert one_per_source(objectives, anchors.sources).mean() == pytest.approx(mean, rel=1e-6)
 
 
 def test_the_leaderboard_is_of_these_tasks_and_anchors(leaderboard):
@@ -123,8 +124,9 @@ def test_the_leaderboard_is_of_these_tasks_and_anchors(leaderboard):
         assert record.higher_is_better == (record.task in ("task", "task-members", "budget"))
         for track, score in record.scores.items():
             cost = -record.objectives[track] if record.higher_is_better else record.objectives[track]
-            assert record.instance_costs(track).mean() == pytest.approx(cost)
-            assert stored_anchors()[record.task][track].score(cost) == pytest.approx(score)
+            anchors = stored_anchors()[record.task][track]
+            assert one_per_source(record.instance_costs(track), anchors.sources).mean() == pytest.approx(cost)
+            assert anchors.score(cost) == pytest.approx(score)
 
 
 @EACH_TASK

@@ -39,7 +39,7 @@ def plot_results(results: BenchmarkScores) -> Figure:
 
     figure = Figure(figsize=(10.5, 5.6), layout="constrained")
     charts = figure.subplot_mosaic([["tasks", "means"], ["tasks", "profiles"]])
-    figure.suptitle(f"{title(results, SYNTHETIC)}: 0 = naive baseline, 1 = the task's reference", fontsize=11)
+    figure.suptitle(f"{title(results, SYNTHETIC)}: 0 = naive baseline, 1 = best heuristic", fontsize=11)
 
     learners = [record for record in results.records if record.algorithm_key != RANDOM]
     worst_score = min((record.scores.get(SYNTHETIC, 0.0) for record in learners), default=0.0)
@@ -61,7 +61,7 @@ def plot_curves(results: BenchmarkScores) -> Figure:
     n_rows = math.ceil(len(results.tasks) / n_columns)
 
     figure = Figure(figsize=(10.5, 1.0 + 2.2 * n_rows), layout="constrained")
-    figure.suptitle("Validation score by thousands of steps: the mean and the range of the seeds", fontsize=11)
+    figure.suptitle("Validation score by thousands of decisions: the mean and the range of the seeds", fontsize=11)
 
     with_curves = [record for record in results.records if record.curve and not record.is_stale]
     lines = {}

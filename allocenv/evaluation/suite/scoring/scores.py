@@ -112,7 +112,7 @@ class BenchmarkScores:
     def mean_score(self, algorithm: str, track: str = SYNTHETIC) -> Interval:
         """Return the mean of an algorithm's scores, with those below 0 counted as 0. The ranking is by this.
 
-        Like all 95% intervals here, it comes from a bootstrap over the seeds and the test instances of each task.
+        Like all 95% intervals here, its interval covers both the seeds and the test instances of each task.
 
         Args:
             algorithm: the algorithm's name in these results.

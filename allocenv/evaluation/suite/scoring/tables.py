@@ -18,16 +18,15 @@ from allocenv.utils.display.escaping import markdown_text
 
 NO_VALUE = "–"
 STALE = "†"
-REFERENCES = ["heuristic", "search", "oracle"]
+REFERENCES = ["handwritten", "search", "oracle"]
 OBJECTIVES_TITLE = "Mean objectives on synthetic test data (↑ higher is better, ↓ lower is better)"
-MAX_HEADER_WIDTH = 48  # of the algorithms' columns in one terminal table; further ones get another
+MAX_HEADER_WIDTH = 46  # of the algorithms' columns in one terminal table; further ones get another
 MIN_COLUMN_WIDTH = 6
 COLUMN_GAP = 3
 
 SHORT_LEGEND = (
-    "On each task, the naive baseline scores 0 and the reference method scores 1.",
-    "Run with --list to see which methods these are.",
-    "Use at least four seeds for reliable confidence intervals. See table.md for the other columns.",
+    "On each task, the naive baseline scores 0 and the best heuristic scores 1.",
+    "Run with --list to see which methods these are. See table.md for the other columns.",
 )
 
 
@@ -79,7 +78,8 @@ def title(results: BenchmarkScores, track: str) -> str:
 
 
 def task_grid(results: BenchmarkScores, track: str, algorithms: Sequence[str] | None = None) -> Grid:
-    """Return the mean score of each algorithm on each task."""
+    """Return the mean score of each algorithm on each task. Only a table of all of them has room for a rule's name."""
+    has_room = algorithms is None
     algorithms = algorithms or in_order(results)
 
     rows = []
@@ -88,7 +88,8 @@ def task_grid(results: BenchmarkScores, track: str, algorithms: Sequence[str] | 
         if not results.is_validation:
             anchors = results.anchors[task.name][track]
             scores = (anchors.handwritten, anchors.search, anchors.oracle)
-            cells += [NO_VALUE if score is None else f"{score:.2f}" for score in scores]
+            handwritten, *ceilings = (NO_VALUE if score is None else f"{score:.2f}" for score in scores)
+            cells += [f"{task.handwritten or task.rule} {handwritten}" if has_room else handwritten, *ceilings]
         rows.append([task.name, *cells])
     return Grid(["task", *algorithms, *([] if results.is_validation else REFERENCES)], rows)
 
@@ -141,7 +142,7 @@ def objectives_grid(results: BenchmarkScores, algorithm: str | None = None) -> G
             return None
 
         label = ObjectiveLabel(higher_is_better=anchors.higher_is_better)
-        by_hand = anchors.objective(anchors.handwritten)
+        heuristic = anchors.objective(1.0)
         own = anchors.objective(float(np.mean(list(results.task_scores(algorithm, task.name).values()))))
         mark = STALE if task.name in results.stale_tasks(algorithm) else ""
 
@@ -149,9 +150,9 @@ def objectives_grid(results: BenchmarkScores, algorithm: str | None = None) -> G
             [
                 f"{task.name} {label.arrow}",
                 f"{anchors.objective(0.0):#.4g}",
-                f"{by_hand:#.4g}",
+                f"{heuristic:#.4g}",
                 f"{mark}{own:#.4g}",
-                format_difference(label.natural(own - by_hand), by_hand),
+                format_difference(label.natural(own - heuristic), heuristic),
                 NO_VALUE if anchors.search is None else f"{anchors.objective(anchors.search):#.4g}",
             ]
         )
@@ -160,14 +161,14 @@ def objectives_grid(results: BenchmarkScores, algorithm: str | None = None) -> G
 
 def _legend(results: BenchmarkScores) -> list[str]:
     lines = [
-        "On each task, the naive baseline scores 0 and the reference 1.",
-        "The reference is a heuristic or a tuned linear policy; `allocenv benchmark --list` names it.",
-        "The heuristic column shows our best handwritten rule. Search is our best method that",
+        "On each task, the naive baseline scores 0 and the best heuristic 1.",
+        "That heuristic may be a tuned linear policy; `allocenv benchmark --list` names it.",
+        "Handwritten is our best rule that is no such policy. Search is our best method that",
         "does not see the future, and an oracle sees the future, so no agent can be expected to reach it.",
         "The ranking is by the mean of all scores, where those below 0 count as 0. IQM, the interquartile",
         "mean, is that of their middle half. P(beats X) is the chance of a higher score than X on a random",
-        "task, however small the lead. Intervals are over seeds and test instances. They need two seeds,",
-        "and understate the uncertainty with three or fewer. CPU minutes are the training time of one seed.",
+        "task, however small the lead. Intervals are over seeds and test instances. They need two seeds.",
+        "CPU minutes are the training time of one seed.",
     ]
     if REAL in results.tracks:
         lines.append("No agent trains on the public data, but we studied it while designing the generators.")

@@ -82,14 +82,18 @@ def test_the_rule_scores_1_on_every_draw_of_the_instances():
 def test_the_interval_covers_the_seeds():
     results = results_of([record_of("agent", TASKS[0], seed, with_score(score)) for seed, score in enumerate([1, 2])])
 
-    assert results.mean_score("agent") == pytest.approx((1.5, 1, 2), abs=1e-4)
+    assert results.mean_score("agent") == pytest.approx(
+        (1.5, 0, 1.5 + 12.706 * 0.5), rel=0.02
+    )  # by Student's t, cut at 0
 
 
 def test_algorithms_are_compared_on_the_same_draws_of_the_instances():
     objectives = RULE + np.random.default_rng(2).normal(0, 3, N_INSTANCES)
     records = [record_of("agent", TASKS[0], 0, objectives), record_of("better", TASKS[0], 0, objectives - 0.01)]
 
-    assert results_of(records).probability_of_improvement("better", "agent") == (1, 1, 1)
+    results = results_of(records)
+
+    assert (results.sample("better").on_resampled_instances > results.sample("agent").on_resampled_instances).all()
 
 
 def test_the_real_track_has_a_ranking_of_its_own():
@@ -119,7 +123,16 @@ def test_parts_of_one_recording_count_as_one_instance():
     assert in_parts.score_deviations(np.tile(objectives, 3)) == pytest.approx(ANCHORS.score_deviations(objectives))
 
 
-def test_the_table_of_objectives_has_the_best_algorithms_mean_and_its_difference_to_the_handwritten_rule():
+def test_a_stored_record_is_scored_with_each_recording_once():
+    sources = ("long",) * (N_INSTANCES - 1) + ("short",)
+    objectives = np.where(np.arange(N_INSTANCES) < N_INSTANCES - 1, 1.0, 3.0)
+
+    record = record_of("agent", TASKS[0], 0, objectives).scored({SYNTHETIC: replace(ANCHORS, sources=sources)})
+
+    assert record.scores[SYNTHETIC] == pytest.approx(ANCHORS.score(2.0))
+
+
+def test_the_table_of_objectives_has_the_best_algorithms_mean_and_its_difference_to_the_heuristic():
     task = TASKS[0]
     anchors = replace(Anchors.of(np.array([9.0, 11.0]), np.array([5.0, 7.0])), handwritten=0.5, search=2.0)
     scores = [("weak", 0, 0.1), ("strong", 0, 1.0), ("strong", 1, 1.5)]
@@ -128,7 +141,7 @@ def test_the_table_of_objectives_has_the_best_algorithms_mean_and_its_difference
     headers, rows = objectives_grid(BenchmarkResults([task], records, anchors={task.name: {SYNTHETIC: anchors}}))
 
     assert "strong" in headers
-    assert rows == [[f"{task.name} ↓", "10.00", "8.000", "5.000", "37.5% better", "2.000"]]
+    assert rows == [[f"{task.name} ↓", "10.00", "6.000", "5.000", "16.7% better", "2.000"]]
 
 
 @pytest.mark.slow
