@@ -8,17 +8,20 @@ from functools import cached_property
 from pathlib import Path
 
 from allocenv.agents.base import Trainable, is_due
+from allocenv.agents.config.overrides import format_assignments
 from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.baselines import BaselineResults
 from allocenv.agents.training.messages import TrainingMessages
 from allocenv.agents.training.pictures import draw_agent, draw_rule
 from allocenv.agents.training.summary import ValidationSummary
-from allocenv.agents.training.tensorboard import TensorBoardWriter
+from allocenv.agents.training.tensorboard import GUIDE_TAG, TensorBoardWriter
 from allocenv.agents.training.validation import MeanMetrics, Validation
 from allocenv.core import Array
 from allocenv.core.instances.instance_sets import VALIDATION
+from allocenv.problems.objectives import define_objective
 from allocenv.problems.origins import origin_of
+from allocenv.problems.registry import built_in, spec_of
 from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import WriteError, is_bug, one_line
 
@@ -57,15 +60,16 @@ class Reporter:
         self._end_of_lines = 0  # the decision up to which the baselines' lines are drawn
 
     def report_config(self) -> None:
-        """Show the config of a new run in TensorBoard."""
+        """Show the config of a new run in TensorBoard, and what its charts mean."""
+        self.writer.write_text(GUIDE_TAG, "\n".join(self._guide()))
         self.writer.write_text("config", self.agent.config.to_toml())
         self.writer.flush(self.agent.decisions_done)
 
-    def report_iteration(self, steps_per_second: float) -> None:
+    def report_iteration(self, decisions_per_second: float) -> None:
         """Show the progress, and write what the agent has logged."""
         self._decisions_by_step[self.agent.steps_done] = self.agent.decisions_done
         self.messages.progress.update(self.agent.steps_done)
-        self.writer.record("time", {"steps_per_second": steps_per_second})
+        self.writer.record("time", {"decisions_per_second": decisions_per_second})
         self.writer.flush(self.agent.decisions_done)
 
     def report_evaluation(self, step: int, metrics: MeanMetrics) -> bool:
@@ -135,6 +139,19 @@ class Reporter:
         """End the process of the baselines, if they are still being computed."""
         if isinstance(self._pending_baselines, Generator):
             self._pending_baselines.close()
+
+    def _guide(self) -> Iterator[str]:
+        """Yield a line on each chart whose name does not explain it."""
+        config = self.agent.config
+        if definition := define_objective(built_in(type(self.agent.problem)) or "", self.writer.label.name):
+            yield f"eval_objective: {definition}"
+        for name, label in spec_of(self.agent.problem).report.metric_labels.items():
+            yield f"eval_other/{name}: {label}"
+
+        yield "rollout: the episodes of training, in which the agent explores."
+        if config.train_params:
+            settings = ", ".join(format_assignments(config.train_params))
+            yield f"They have other parameters than the validation ({settings}), so the two curves cannot be compared."
 
     def _publish_baselines(self, baselines: BaselineResults) -> None:
         for reason in baselines.left_out:

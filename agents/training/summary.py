@@ -64,7 +64,7 @@ def describe_earlier_checkpoints(steps: Sequence[tuple[int, int]], unit: StepUni
         return ""
     if len(steps) == 1:
         return f"at {unit.share_text(*earlier[0])}"
-    return f"{len(earlier)} at an earlier checkpoint"
+    return f"{len(earlier)} {'seed' if len(earlier) == 1 else 'seeds'} at an earlier checkpoint"
 
 
 def score_text(score: float | None) -> str:

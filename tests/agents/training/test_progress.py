@@ -37,7 +37,7 @@ def test_a_run_ends_with_its_result_and_the_next_command(cli, tiny_file):
     result, ending = out.splitlines()
     assert re.fullmatch(r"vm  8 decisions  fragment rate [\d.]+ → [\d.]+ \(heuristic: [\d.]+\)", result)
     assert ending == "Saved in runs/vm/ppo/default. Next: allocenv evaluate runs"
-    assert "http://localhost:6006/?smoothing=0&runColorGroup=" in err
+    assert "http://localhost:6006/?runColorGroup=" in err
 
 
 @pytest.mark.slow

@@ -19,7 +19,7 @@ STEPS_PER_ITERATION = 16
 @pytest.mark.parametrize("second", [signal.SIGINT, signal.SIGTERM], ids=["then Ctrl-C", "then SIGTERM"])
 @pytest.mark.parametrize("first", [signal.SIGINT, signal.SIGTERM], ids=["Ctrl-C", "SIGTERM"])
 def test_only_ctrl_c_cuts_the_saving_short(first, second, command, tiny_file, cli, monkeypatch):
-    def send_both(reporter, steps_per_second):
+    def send_both(reporter, decisions_per_second):
         signal.raise_signal(first)
         signal.raise_signal(second)
 

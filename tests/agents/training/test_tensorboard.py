@@ -68,7 +68,11 @@ def test_a_run_logs_returns_losses_and_speed_and_shares_a_chart_with_its_baselin
 
     events = read_events(tmp_path)
     tags = set(events.Tags()["scalars"])
-    assert {"rollout/vm/ep_rew_mean", "rollout/vm/fragment rate, lower is better", "time/vm/steps_per_second"} <= tags
+    assert {
+        "rollout/vm/ep_rew_mean",
+        "rollout/vm/fragment rate, lower is better",
+        "time/vm/decisions_per_second",
+    } <= tags
     assert not {"rollout/vm/illegal", "train/vm/clip_range"} & tags
     assert {f"train/vm/{name}" for name in PPO_LOSSES} <= tags
     assert steps(events, "train/vm/loss") == [8, 16, 24, 32]
