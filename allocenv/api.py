@@ -31,21 +31,24 @@ from allocenv.evaluation.inputs.subjects import Subject, find_subjects
 from allocenv.evaluation.inputs.train_results import all_runs, runs_apart
 from allocenv.evaluation.kinds import BEAM, NAIVE, SAMPLED
 from allocenv.evaluation.results import Results, ResultsByProblem
+from allocenv.evaluation.running.closing import closing_folder
 from allocenv.evaluation.running.folders import folder_beside_runs, folders_in
 from allocenv.evaluation.running.job import EvaluationJob
+from allocenv.evaluation.running.repeating import evaluate_command
 from allocenv.evaluation.running.several import plan_jobs, run_jobs
 from allocenv.evaluation.running.watching import N_CANDIDATES, Animation, animate
 from allocenv.evaluation.suite.scoring.results import BenchmarkResults
 from allocenv.problems.registry import built_in
 from allocenv.tools.registry import find_planner, planners_params
 from allocenv.utils.display.console import progress_bar, report_console
-from allocenv.utils.errors import ArgumentError, UserError
+from allocenv.utils.errors import ArgumentError, UserError, one_line
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
     from stable_baselines3.common.type_aliases import MaybeCallback
 
     from allocenv.evaluation.conclusion.result import TrainResult
+    from allocenv.evaluation.report.comparison import Comparison
 
 PathLike: TypeAlias = str | os.PathLike[str]
 Config: TypeAlias = PathLike | Mapping[str, Any]
@@ -75,7 +78,7 @@ def train(
 
     A problem of your own without a named agent trains both `two_stage` and `cma_es`, unless a setting belongs to only
     one of them. Several problems, agents and seeds train side by side if there are several `processes`. If one of
-    them fails, the others are finished before its error is raised.
+    them fails, the others are finished before its error is raised. An evaluation is saved beside the runs.
 
     Args:
         config: a problem name such as `"vm"` (which trains its two-stage agent), a built-in config such as
@@ -83,7 +86,7 @@ def train(
             `"vm/two_stage,maskable_ppo"`, a TOML file, the equivalent dictionary, or a run to continue. Or a list of
             any of these. A file or dictionary changes the built-in config of its problem and agent, as `overrides` do.
         input: a file or folder of your own data. The pretrained agent is briefly fine-tuned on one part, and evaluated
-            on the rest. That evaluation is saved beside the runs. Name any `columns` or `format` among the `overrides`.
+            on the rest. Name any `columns` or `format` among the `overrides`.
         steps: the length of the training in decisions, rounded up to a whole update; in episodes for `preassign` and
             `preassign_sac`. By default, it is the config's `train.total_steps`, which counts the algorithm's own steps.
         seed: a random seed that overrides the config's (default: 0).
@@ -288,6 +291,7 @@ def evaluate(
         samples: gives the row `NAME_sampled` with this many episodes, in place of a time limit. The first is greedy.
         beam_width: gives the row `NAME_beam` with this width, in place of a time limit.
         save: whether the results of runs go into `~evaluations` in their problem's folder, if there is no `out`.
+            An evaluation that `train` has saved there is then read instead, if nothing has changed since.
         show: whether to print the table, even if its files cannot be written.
         details: whether to print it with the scores, the times, the problem's own columns and all notes.
         progress: whether to show a progress bar.
@@ -310,9 +314,24 @@ def evaluate(
     _validate_counts(limit=limit, seeds=seeds, processes=processes, samples=samples, beam_width=beam_width)
     engine_options = EngineOptions(engine, address, processes)
 
+    given_options = {
+        "instances": instances,
+        "against": against,
+        "limit": limit,
+        "reference": reference,
+        "seconds": None if seconds == 1 else seconds,
+        "seed": seed or None,
+        "seeds": None if seeds == 1 else seeds,
+        "sampled": sampled,
+        "beam": beam,
+        "samples": samples,
+        "beam_width": beam_width,
+    }
+    given_params = _all_params(params, more_params)
+
     instances = _instances_or_test(instances)
     agent_groups = _agent_groups(agents)
-    subjects = find_subjects(all_runs(problem), _all_params(params, more_params), instances)
+    subjects = find_subjects(all_runs(problem), given_params, instances)
 
     requests = ((SAMPLED, sampled, samples), (BEAM, beam, beam_width))
     searches = {search: size for search, is_asked, size in requests if is_asked or size}
@@ -342,6 +361,7 @@ def evaluate(
             instances,
             agent_groups=groups,
             params_for_files=partial(_params_for_files, subject),
+            command=evaluate_command(subject, groups, given_params, given_options),
         )
         job = EvaluationJob(
             setting=setting_with(limit),
@@ -364,8 +384,65 @@ def evaluate(
     if out is not None:
         folders = folders_in(jobs, _expanded(out))
     elif save:
-        folders = list(map(folder_beside_runs, subjects, jobs))
+        folders = [
+            closing_folder(subject, job, reference) or folder_beside_runs(subject, job)
+            for subject, job in zip(subjects, jobs, strict=True)
+        ]
     return run_jobs(jobs, engine_options, reference, folders, show or details, details)
+
+
+def compare(
+    sources: PathLike | Results | Sequence[PathLike | Results],
+    *,
+    by: str | None = None,
+    metrics: str | Sequence[str] = (),
+    reference: str | None = None,
+    show: str | Sequence[str] = (),
+    details: bool = False,
+    html: PathLike | None = None,
+    markdown: PathLike | None = None,
+    latex: PathLike | None = None,
+) -> "Comparison":
+    """Join finished evaluations and runs into tables, figures and a report. Nothing is evaluated or printed.
+
+    Args:
+        sources: the results of `evaluate`, an output folder of `evaluate`, `train` or `tune`, or a parent folder of
+            those. Or a list of any of these.
+        by: a parameter in which the evaluations differ, such as `"n_pms"`, or `"instances"`. They then share one table
+            with a column for each value, and one figure.
+        metrics: the keys of the problem's `metrics` to show, as a list or a comma-separated string. `"objective"` is
+            one of them. Each mean comes with its paired difference to the reference.
+        reference: the baseline for paired differences, as for `evaluate`.
+        show: the rows and curves to show, in order, each as `"NAME"` or `"LABEL=NAME"`; by default all.
+        details: whether to add all metrics, and to print the runs' validation and each evaluation's full table.
+        html: a path for the report. The figures go beside it, as PDF and CSV.
+        markdown: a path for the tables as Markdown.
+        latex: a path for the tables as LaTeX, which need the package booktabs.
+
+    Raises:
+        UserError: no folder can be read, or an argument names something that the evaluations do not have.
+    """
+    from allocenv.evaluation.report.compare import read_comparison
+
+    given = all_runs(list(sources) if isinstance(sources, list | tuple) else [sources])
+    given = [
+        each
+        for entry in given
+        for each in (entry.problems.values() if isinstance(entry, ResultsByProblem) else [entry])
+    ]
+    if not given or not all(isinstance(entry, str | os.PathLike | Results) for entry in given):
+        raise ArgumentError(f"`sources`: expected folders or the results of `evaluate`, got {one_line(repr(sources))}.")
+
+    names = metrics.split(",") if isinstance(metrics, str) else metrics
+    comparison = read_comparison(
+        [entry if isinstance(entry, Results) else _expanded(entry) for entry in given],
+        reference=reference,
+        show=[show] if isinstance(show, str) else show,
+        by=by and by.removeprefix(PARAMS_PREFIX),
+        metrics=list(dict.fromkeys(name.strip() for name in names)),
+        details=details,
+    )
+    return comparison.saved(*(None if path is None else _expanded(path) for path in (html, markdown, latex)))
 
 
 def watch(

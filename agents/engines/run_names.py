@@ -6,7 +6,8 @@ Where a name cannot spell out the command exactly, it also has a hash of it, as 
 import json
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.config.catalog import config_names
 from allocenv.agents.config.layers import COPY_OF, INHERIT, ConfigLayers, ConfigSource
 from allocenv.agents.config.overrides import PARAMS_PREFIX, TOP_LEVEL_KEYS, as_entries, dotted_keys
+from allocenv.agents.files.runs import is_run, without_seed
 from allocenv.agents.training.run_dir import CHANGEABLE_KEYS
 from allocenv.problems.registry import split_form
 from allocenv.utils.files.paths import shortest_spelling
@@ -65,6 +67,26 @@ def name_after_command(config: RunConfig, source: ConfigSource, layers: ConfigLa
         command = json.dumps([file, config.input, settings], sort_keys=True, default=str)
         words.append(f"{HASH_KEY}={checksum(command)[:HASH_DIGITS]}")
     return "-".join([*filter(None, words), f"seed{config.seed}"])
+
+
+def with_earlier_name(
+    config: RunConfig, folder_of: Callable[[RunConfig], Path], continues_run: Callable[[RunConfig], bool]
+) -> RunConfig:
+    """Return a config that the user has named, under the name with which its seed has been trained before, if any.
+
+    `--seed` and `--seeds` add `-seedN` to such a name. So `ours` and `ours-seed0` are one run if their settings agree.
+
+    Args:
+        config: the run's config.
+        folder_of: a function that returns the folder of a config's run.
+        continues_run: a function that tells whether a config can resume the run in its folder.
+    """
+    if is_run(folder_of(config)):
+        return config
+
+    stem = without_seed(config.name)
+    namesakes = (replace(config, name=name) for name in (stem, f"{stem}-seed{config.seed}"))
+    return next((each for each in namesakes if is_run(folder_of(each)) and continues_run(each)), config)
 
 
 def _given_settings(config: RunConfig, source: ConfigSource, layers: ConfigLayers) -> dict[str, Any]:

@@ -5,8 +5,9 @@ from typing import Annotated
 
 import typer
 
+import allocenv
 from allocenv.cli.options import Details, Reference
-from allocenv.utils.errors import UserError
+from allocenv.utils.display.console import print_lines, report_console
 
 DEFAULT_REPORT = Path("out/report.html")
 
@@ -16,6 +17,20 @@ def compare_command(
         list[Path],
         typer.Argument(help="Output folders of `allocenv evaluate`, `train` or `tune`, or their parents."),
     ],
+    by: Annotated[
+        str | None,
+        typer.Option(
+            metavar="PARAMETER",
+            help="Join the evaluations into one table and one figure, with a column for each value of this parameter.",
+        ),
+    ] = None,
+    metrics: Annotated[
+        str | None,
+        typer.Option(
+            metavar="NAME,...",
+            help="Show these of the problem's metrics, with paired differences. One of them may be objective.",
+        ),
+    ] = None,
     reference: Reference = None,
     show: Annotated[
         list[str] | None,
@@ -27,7 +42,7 @@ def compare_command(
     ] = None,
     details: Details = False,
     html: Annotated[
-        Path, typer.Option(help="HTML report. Learning curves are also written beside it, as PDF and CSV.")
+        Path, typer.Option(help="HTML report. The figures are also written beside it, as PDF and CSV.")
     ] = DEFAULT_REPORT,
     markdown: Annotated[Path | None, typer.Option(help="Also write the tables to this Markdown file.")] = None,
     latex: Annotated[
@@ -35,14 +50,18 @@ def compare_command(
     ] = None,
 ) -> None:
     """Turn runs and evaluations into tables, curves and a report."""
-    from allocenv.evaluation.report.compare import compare_folders
+    comparison = allocenv.compare(
+        runs,
+        by=by,
+        metrics=() if metrics is None else metrics,
+        reference=reference,
+        show=show or (),
+        details=details,
+        html=html,
+        markdown=markdown,
+        latex=latex,
+    )
 
-    for option, file, suffix in (
-        ("--html", html, ".html"),
-        ("--markdown", markdown, ".md"),
-        ("--latex", latex, ".tex"),
-    ):
-        if file is not None and file.suffix.lower() != suffix and file.is_file():
-            raise UserError(f"{option}: this would replace {file}. Choose a name that ends in {suffix}.")
-
-    compare_folders(runs, reference, html, markdown, latex, details, show or ())
+    console = report_console()
+    comparison.print(console)
+    print_lines(console, [f"Written: {', '.join(map(str, comparison.files))}. Open the HTML file in a browser."])

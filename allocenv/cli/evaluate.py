@@ -37,6 +37,7 @@ def evaluate_episodes(
     reference: options.Reference = None,
     details: options.Details = False,
     out: options.Out = None,
+    progress: Annotated[bool, typer.Option(help="Show a progress bar.")] = True,
 ) -> None:
     """Compare heuristics, search, exact solvers and agents on fixed instances.
 
@@ -65,6 +66,7 @@ def evaluate_episodes(
         save=True,
         show=True,
         details=details,
+        progress=progress,
         processes=processes,
         engine=engine,
         address=address,

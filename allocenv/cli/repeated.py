@@ -6,7 +6,7 @@ from typing import Any
 from allocenv.utils.errors import UserError, one_line
 
 #: The options whose value is a list with commas between its entries.
-LIST_OPTIONS = ("--against", "--carry", "--columns", "--stack", "--tasks")
+LIST_OPTIONS = ("--against", "--carry", "--columns", "--metrics", "--stack", "--tasks")
 
 
 def merge_repeated(command: Any, words: Sequence[str]) -> list[str]:

@@ -20,7 +20,7 @@ from allocenv.evaluation.tables.overview import (
     print_evaluations,
     remarks,
 )
-from allocenv.evaluation.tables.sentences import cautions, describe_warnings, short_notes, table_title
+from allocenv.evaluation.tables.sentences import doubts, short_notes, table_title
 from allocenv.evaluation.tables.text import html_table, markdown_table, print_table, short_rows
 from allocenv.utils.display.console import printed_text
 from allocenv.utils.display.spelling import did_you_mean
@@ -47,8 +47,7 @@ class Results(ResultData):
         """Return the table for a notebook."""
         rows = short_rows(self)
         texts = [[cell.full_text for cell in row] for row in rows]
-        warnings = [f"Warning: {warning}" for warning in describe_warnings(self)]
-        notes = [" ".join(short_notes(self)), *map(str, cautions(self)), *warnings]
+        notes = [" ".join(short_notes(self)), *doubts(self)]
         return html_table(table_title(self), [cell.header for cell in rows[0]], texts, notes)
 
     def to_markdown(self) -> str:

@@ -34,7 +34,7 @@ TITLES = {
     "synthetic": "synthetic pools, up to 4 passes",
 }
 
-#: For each method, its `effective_gradients` (a fraction) and `value` (per 100 rollouts) on each instance
+#: For each method, its `effective_gradients` (a fraction) and `value` (per unit of tokens) on each instance
 Figures = dict[str, dict[str, list[float]]]
 
 

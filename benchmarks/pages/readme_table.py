@@ -47,7 +47,7 @@ PROBLEMS = {
     "vm": ShownProblem("VMs", "fragment rate", 3),
     "storage": ShownProblem("storage", "relative latency", 2),
     "task": ShownProblem("tasks", "net value", 1),
-    "budget": ShownProblem("budget", "value per 100 rollouts", 2),
+    "budget": ShownProblem("budget", "value per unit of tokens", 2),
 }
 
 

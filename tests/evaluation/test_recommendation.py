@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from scipy.stats import ttest_1samp
 
+import allocenv
 from allocenv.agents.data.exposure import Exposure
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.core.instances import origin
@@ -61,11 +62,11 @@ def cost_tables(draw):
     return {method: level + spread * rng.normal() + noise * rng.normal(size=n_instances) for method in KINDS}
 
 
-def lead_interval(costs, other_costs):
-    """Return the 95% interval of the lead, as a fraction of the other costs."""
+def lead_interval(costs, other_costs, level=0.95):
+    """Return the interval of the lead, as a fraction of the other costs."""
     if len(costs) == 1:
         return -np.inf, np.inf
-    return np.array(ttest_1samp(other_costs - costs, 0).confidence_interval()) / abs(other_costs.mean())
+    return np.array(ttest_1samp(other_costs - costs, 0).confidence_interval(level)) / abs(other_costs.mean())
 
 
 @given(cost_tables())
@@ -74,17 +75,18 @@ def test_an_agent_needs_a_significant_lead_and_a_baseline_needs_every_gain_to_be
 
     baseline = min(BASELINES, key=lambda method: costs[method].mean())
     leads = {agent: lead_interval(costs[agent], costs[baseline]) for agent in AGENTS}
+    is_ahead = {agent: lead_interval(costs[agent], costs[baseline], 1 - 0.05 / len(AGENTS))[0] > 0 for agent in AGENTS}
     best_agent = min(AGENTS, key=lambda method: costs[method].mean())
 
     if all(low <= 0 and high < 0.01 for low, high in leads.values()):
         assert chosen.method == baseline
-    elif leads[best_agent][0] > 0:
+    elif is_ahead[best_agent]:
         assert chosen.method in AGENTS
     else:
         assert chosen is None or chosen.method in AGENTS
 
     if chosen is not None and chosen.method in AGENTS:
-        assert leads[chosen.method][0] > 0
+        assert is_ahead[chosen.method]
 
 
 @given(cost_tables(), st.integers(0, 10**6), st.sampled_from([0.001, 0.05, 0.5]))
@@ -254,3 +256,20 @@ def test_a_role_stands_for_its_method_as_the_reference():
     assert [choose_reference(results, word) for word in ("naive", "heuristic", "mine")] == ["greedy", "rule", "mine"]
     with pytest.raises(UserError, match="got 'pretrained'"):
         choose_reference(results, "pretrained")
+
+
+def test_no_agent_is_recommended_on_the_proxy_objective_of_the_budget():
+    results = results_of(greedy=around(150), rule=around(100), mine=around(80, spread=0.5))
+
+    assert describe_recommendation(results).startswith("Use mine")
+    assert "is a proxy" in describe_recommendation(replace(results, objective=allocenv.PROBLEMS["budget"].maximises))
+
+
+def test_the_lead_of_several_seeds_is_called_their_mean():
+    results = results_of(greedy=around(150), rule=around(100), mine=around(80, spread=0.5))
+    second_seed = [replace(row, run=1, objective=row.objective + 0.2) for row in results.rows_of("mine")]
+
+    assert describe_recommendation(replace(results, rows=[*results.rows, *second_seed]), {"mine": "runs/a-seed0"}) == (
+        "Use mine: on average, its 2 seeds are 19.9% better than the heuristic rule. "
+        "In validation, the best of them is runs/a-seed0."
+    )

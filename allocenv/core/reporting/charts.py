@@ -38,6 +38,7 @@ OUTLINE: dict[str, Any] = {"facecolor": "none", "edgecolor": DECIDED, "linewidth
 
 EPISODE_INCHES = (8.0, 4.8)
 MIN_LABEL_DISTANCE = 0.06  # as a share of a map's width
+RATE_TICKS = (0.1, 0.25, 0.5, 0.75, 0.9)
 MAX_NAME_LENGTH = 14  # characters
 
 
@@ -208,7 +209,13 @@ def draw_numbered_places(axes: "Axes", xy: Array, numbers: Sequence[int], colour
 
 
 def label_by_rate(axes: "Axes", rates: Array) -> None:
-    """Label an x axis whose columns, each of width 1, are sorted by these success rates [n]."""
-    columns = np.unique(np.linspace(0, len(rates) - 1, 7).round().astype(int))
-    axes.set_xticks(columns + 0.5, [f"{rate:.0%}" for rate in rates[columns]])
+    """Mark where success rates [n] pass round values, on an x axis with a column of width 1 for each, in order."""
+    ticks: dict[int, str] = {}
+    for rate in RATE_TICKS:
+        edge = int(np.searchsorted(rates, rate))  # the columns to its left are below this rate
+        is_apart = all(edge - other >= MIN_LABEL_DISTANCE * len(rates) for other in ticks)
+        if 0 < edge < len(rates) and is_apart:
+            ticks[edge] = f"{rate:.0%}"
+
+    axes.set_xticks(list(ticks), list(ticks.values()))
     axes.set_xlim(-0.2, len(rates) + 0.2)

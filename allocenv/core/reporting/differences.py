@@ -18,6 +18,9 @@ MIN_RARITY = 3.0
 
 NOT_SIGNIFICANT = "*"
 
+JUDGED = ("better", "worse")
+NEUTRAL = ("lower", "higher")  # for a metric, of which we do not know whether more is better
+
 
 class WorstInstance(NamedTuple):
     """An instance on which a method is far behind a baseline. Such a rare loss widens the interval, and hides there."""
@@ -53,11 +56,12 @@ def in_percent(difference: Interval, baseline_cost: float, objective: ObjectiveL
     return Interval(mean, *sorted(ends))
 
 
-def format_difference(difference: Interval | float, baseline_cost: float) -> str:
+def format_difference(difference: Interval | float, baseline_cost: float, words: tuple[str, str] = JUDGED) -> str:
     """Return a difference of costs as a percentage of the baseline's, with a word, such as `3.6% ± 1.2 better`.
 
     The difference is the method's cost minus the baseline's. `NOT_SIGNIFICANT` follows if its interval includes zero.
     A baseline of zero has no percentages, so the difference then keeps the objective's unit.
+    The `words` are those for a negative and for a positive difference.
     """
     if not isinstance(difference, Interval):
         difference = Interval(difference, math.nan, math.nan)
@@ -72,7 +76,16 @@ def format_difference(difference: Interval | float, baseline_cost: float) -> str
 
     amount = f"{format_number(size, decimals)}{unit} {format_margin(scale * difference.margin, decimals)}".rstrip()
     mark = NOT_SIGNIFICANT if difference.low <= 0 <= difference.high else ""
-    return f"{amount} {'better' if difference.mean < 0 else 'worse'}{mark}"
+    return f"{amount} {words[0] if difference.mean < 0 else words[1]}{mark}"
+
+
+def format_tie(difference: Interval, baseline_cost: float) -> str:
+    """Return the ends of an interval that includes zero, such as `0.2% worse to 0.8% better`."""
+    if not math.isfinite(difference.margin):
+        return "too few instances"
+    if difference.low == difference.high:
+        return "equal"
+    return " to ".join(format_difference(end, baseline_cost) for end in (difference.high, difference.low))
 
 
 def format_objective(cost: float, objective: ObjectiveLabel) -> str:

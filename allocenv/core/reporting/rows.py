@@ -22,7 +22,7 @@ class Row:
     start: float  # the objective before any action; NaN if unknown
     objective: float  # the objective after the plan, as computed by the environment
     bound: float  # the lower bound that this method has proven, or -inf
-    decisions: int
+    decisions: int | None  # None if they are not counted, as for a policy that runs inside the simulator
     legal: bool  # the environment accepted every action
     wall: float  # seconds; NaN if not measured
     cpu: float  # CPU seconds over all threads; NaN if not measured

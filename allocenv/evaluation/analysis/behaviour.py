@@ -9,7 +9,7 @@ from allocenv.core.reporting.decimals import decimals_for, format_number
 from allocenv.core.reporting.score import verdict
 from allocenv.core.reporting.statistics import difference_interval
 from allocenv.evaluation.analysis.result_data import METRIC_LABELS, ResultData
-from allocenv.evaluation.analysis.summary import independent_values, is_valid, values_by_instance
+from allocenv.evaluation.analysis.summary import independent_values, is_valid, metric_by_run, values_by_instance
 
 MAX_METRICS = 6
 MEASURED_TIME = "cpu_us"  # it depends on the machine
@@ -40,15 +40,16 @@ def compare_behaviour(results: ResultData, method: str, reference: str) -> Behav
     means = {}
     shown_differences = [cost_differences]
     for name in names:
-        own, other = (_metric_by_instance(results, each, name) for each in (method, reference))
-        if not np.isfinite([own, other]).all() or np.isclose(own.mean(), other.mean()):
+        own, other = (metric_by_run(results, each, name).mean(axis=(0, 2)) for each in (method, reference))
+        both_means = np.array([results.mean_over_sources(own), results.mean_over_sources(other)])
+        if not np.isfinite(both_means).all() or np.isclose(*both_means):
             continue
 
         interval = difference_interval(independent_values(results, (own - other)[:, None]))
         is_repetition = any(_are_proportional(own - other, shown) for shown in shown_differences)
         if verdict(interval) != "undecided" and not is_repetition:
             shown_differences.append(own - other)
-            means[name] = np.array([own.mean(), other.mean()])
+            means[name] = both_means
 
     labels = results.details.get(METRIC_LABELS, {})
     largest = sorted(means, key=lambda name: -np.ptp(means[name]) / np.abs(means[name]).max())[:MAX_METRICS]
@@ -60,16 +61,6 @@ def _are_proportional(first: Array, second: Array) -> bool:
     """Return whether two differences say the same in other units."""
     cosine = abs(first @ second) / (np.linalg.norm(first) * np.linalg.norm(second) or np.inf)
     return bool(np.isclose(cosine, 1.0, rtol=0, atol=1e-9))
-
-
-def _metric_by_instance(results: ResultData, method: str, name: str) -> Array:
-    """Return a metric's mean over the training runs and the seeds, [instances]."""
-    values: dict[str, list[float]] = {label: [] for label in results.labels}
-    for row in results.rows:
-        if row.method == method:
-            values[row.instance].append(row.metrics[name])
-    means: Array = np.mean(list(values.values()), axis=1)
-    return means
 
 
 def _texts(name: str, means: Array) -> tuple[str, str, str]:

@@ -1,16 +1,18 @@
 """Which method of an evaluation to use: an agent, a simpler method, or neither, since there is too little data.
 
-A difference that is not significant never counts as a tie. Only an interval that rules out a gain does.
+A difference that is not significant never counts against an agent. Only an interval that rules out a gain does.
+The best of several agents was also lucky, so its lead has to be significant with Bonferroni's correction.
 """
 
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from allocenv.core.reporting.statistics import MIN_EQUAL_DIFFERENCES, TIE_TOLERANCE, difference_interval
+from allocenv.core.reporting.statistics import MIN_EQUAL_DIFFERENCES, TAIL, TIE_TOLERANCE, difference_interval
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, difference_between, independent_differences, summarize
+from allocenv.problems.objectives import is_proxy
 from allocenv.utils.notes import Weight, with_weight
 
 MIN_GAIN = 0.01  # a smaller relative gain is not worth a more laborious method
@@ -25,7 +27,7 @@ class Recommendation:
 
     Attributes:
         method: its summary; None if the test is unfair, the table lacks the heuristic, or there is too little data.
-        reason: why the test is unfair; otherwise empty.
+        reason: why the test is unfair or says too little; otherwise empty.
         baseline: the best of the naive baseline and the heuristics; None if nothing was compared.
         contender: the agent that stands against that baseline; None if there is no valid one.
     """
@@ -54,7 +56,8 @@ def recommend(results: ResultData) -> Recommendation:
 
     for agent in sorted(agents, key=lambda agent: AGENTS.index(agent.kind)):
         better_agents = [other for other in agents if other.objective.mean < agent.objective.mean]
-        if has_significant_lead(results, agent, baseline) and not _open_rivals(results, better_agents, agent):
+        has_lead = has_significant_lead(results, agent, baseline, tail_for_choice(results))
+        if has_lead and not _open_rivals(results, better_agents, agent):
             return Recommendation(agent, baseline=baseline, contender=agent)
 
     if open_rivals := _open_rivals(results, agents, baseline):
@@ -73,9 +76,19 @@ def usable_methods(results: ResultData) -> list[MethodSummary]:
     return sorted(usable, key=lambda summary: (summary.objective.mean, summary.kind == kinds.NAIVE))
 
 
-def has_significant_lead(results: ResultData, first: MethodSummary, second: MethodSummary) -> bool:
+def count_candidates(results: ResultData) -> int:
+    """Return the number of agents from which the recommendation chooses."""
+    return sum(summary.kind in AGENTS for summary in usable_methods(results))
+
+
+def tail_for_choice(results: ResultData) -> float:
+    """Return the chance of a false lead that each candidate may have, so that all together have that of one."""
+    return TAIL / max(count_candidates(results), 1)
+
+
+def has_significant_lead(results: ResultData, first: MethodSummary, second: MethodSummary, tail: float = TAIL) -> bool:
     """Return whether the first method is better than the second, by the confidence interval over the instances."""
-    return results.n_independent > 1 and difference_between(results, first.method, second.method).high < 0
+    return results.n_independent > 1 and difference_between(results, first.method, second.method, tail).high < 0
 
 
 def may_gain(results: ResultData, first: MethodSummary, second: MethodSummary) -> bool:
@@ -114,4 +127,8 @@ def _why_unfair(results: ResultData) -> str:
             return f"the test is not fair to {method} ({results.warnings[method].lower()})"
         if not results.is_fair_to(method):
             return f"the checkpoint of {method} was chosen on some of these instances"
-    return "this data may mislead, as the last caution explains" if with_weight(results.notes, Weight.OBJECTION) else ""
+    if with_weight(results.notes, Weight.OBJECTION):
+        return "this data may mislead, as the last caution explains"
+    if is_proxy(results.objective):
+        return "this objective is a proxy, and gains on it have not carried over to real training"
+    return ""

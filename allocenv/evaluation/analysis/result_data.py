@@ -5,7 +5,6 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any
 
-import numpy as np
 from typing_extensions import Self
 
 from allocenv.agents.data.exposure import Exposure
@@ -15,13 +14,17 @@ from allocenv.core.instances.instance_sets import GIVEN_SET, TEST
 from allocenv.core.instances.origin import GENERATED, SUPPLIED
 from allocenv.core.reporting.rows import Column, Row
 from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.core.reporting.statistics import Values, one_per_source
 from allocenv.evaluation.kinds import ANYTIME
 from allocenv.utils.frozen import FrozenDict
 from allocenv.utils.notes import Note
 
 SHOWS_EXCESS = "shows_excess"  # the entry of `details` by which a user's `lower_bound` gets a column
 METRIC_LABELS = "metric_labels"  # in `details`: see `Report.metric_labels`
-SHOWN = "shown"  # in `details`: the rows that `compare --show` has picked, in its order
+SHOWN = "shown"  # in `details`: the rows that `compare --show` has picked, each with its place among the picks
+PICTURED = "pictured"  # in `details`: the method that has played the episode in each of the `pictures` that show one
+DEFAULTS = "defaults"  # in `details`: the values of the problem's parameters that `params` does not list
+COMMANDS = "commands"  # in `details`: the commands that repeat the trainings and then the evaluation, if any can
 
 _SUMMARIZED_MAPPINGS = ("kinds", "warnings", "best_known", "sources", "exposures", "searches")
 
@@ -95,7 +98,16 @@ class ResultData:
     @property
     def n_independent(self) -> int:
         """The number of instances, where those that were cut from one recording count once."""
-        return len({self.sources.get(label, label) for label in self.labels})
+        return len(set(self.source_names)) or len(self.labels)
+
+    @property
+    def source_names(self) -> list[str]:
+        """The source of each instance, as `one_per_source` takes them; empty if all instances are independent."""
+        return [self.sources.get(label, label) for label in self.labels] if self.sources else []
+
+    def mean_over_sources(self, values: Values) -> float:
+        """Return the mean of a value for each instance, [instances], in which each source counts once."""
+        return float(one_per_source(values, self.source_names).mean())
 
     @property
     def is_own_data(self) -> bool:
@@ -126,7 +138,9 @@ class ResultData:
     @property
     def mean_bound(self) -> float | None:
         """The mean cost that no method can beat; None unless every instance has a bound."""
-        return float(np.mean([*self.bounds.values()])) if len(self.bounds) == len(self.labels) else None
+        if self.bounds.keys() != set(self.labels):
+            return None
+        return self.mean_over_sources([self.bounds[label] for label in self.labels])
 
     @property
     def shows_excess(self) -> bool:

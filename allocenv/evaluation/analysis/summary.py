@@ -1,9 +1,13 @@
-"""The results of each method over all instances: its mean cost, its score, and its difference to the best rule."""
+"""The results of each method over all instances: its mean cost, its score, and its difference to the best rule.
+
+Instances from one source, such as the windows of a recording or the near copies of a file, count as one everywhere.
+"""
 
 import itertools
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import Literal, NamedTuple
 
 import numpy as np
@@ -13,12 +17,13 @@ from allocenv.core.reporting.decimals import format_number
 from allocenv.core.reporting.rows import Column, Row
 from allocenv.core.reporting.score import Scale, Verdict, verdict
 from allocenv.core.reporting.statistics import (
+    TAIL,
     Interval,
+    Tally,
     difference_interval,
     interquartile_mean,
     margin_of_error,
     mean_interval,
-    means_by_name,
     one_per_source,
     paired_differences,
     win_rate,
@@ -58,7 +63,8 @@ class MethodSummary:
     difference: Interval  # the cost minus the reference method's, paired by instance
     is_compared: bool  # whether that difference counts: both methods are valid, and they are not the same
     verdict: Verdict | None  # None unless it `is_compared`, on several instances that chose neither checkpoint
-    win_rate: float  # the fraction of instances with a lower cost than the reference method's
+    win_rate: float  # the fraction of instances with a lower cost than the reference method's; a tie counts as half
+    tally: Tally  # the same in counts
     gap: float  # the mean of `gaps`
     gap_iqm: float  # the interquartile mean of `gaps`
     best_fraction: float  # the fraction of instances on which no method was better
@@ -66,7 +72,7 @@ class MethodSummary:
     n_out_of_time: int  # the number of plans for which it needed more time; a search uses its time by design
     n_plans: int
 
-    decisions: float  # the mean length of a plan
+    decisions: float  # the mean length of a plan; NaN if they are not counted
     wall: float  # mean seconds
     cpu: float  # mean seconds
     peak_mb: float
@@ -152,7 +158,7 @@ def find_reference(results: ResultData, name: str) -> str | None:
         return rule
 
     def rank(method: str) -> tuple[bool, float]:
-        return not is_valid(results, method), values_by_instance(results, method).mean()
+        return not is_valid(results, method), mean_cost(results, method)
 
     of_kind = [method for method in results.methods if results.kinds.get(method) == name and name in REFERENCE_ROLES]
     return min((method for method in of_kind if method not in results.searches), key=rank, default=None)
@@ -167,24 +173,28 @@ def default_reference(results: ResultData) -> str:
 
     def rank(method: str) -> tuple[bool, int, float]:
         preference = preferences.get(results.kinds.get(method, kinds.HEURISTIC), 1)
-        return not is_valid(results, method), preference, values_by_instance(results, method).mean()
+        return not is_valid(results, method), preference, mean_cost(results, method)
 
     reference = best_rule(results) or min(results.methods, key=rank)
     naive_methods = [method for method in results.methods if results.kinds.get(method) == kinds.NAIVE]
     random_play = [method for method in naive_methods if method.endswith(kinds.RANDOM) and is_valid(results, method)]
-    return min([reference, *random_play], key=lambda method: values_by_instance(results, method).mean())
+    return min([reference, *random_play], key=lambda method: mean_cost(results, method))
 
 
 def best_rule(results: ResultData) -> str | None:
     """Return the best of the problem's rules, or None if the results have no valid one."""
     rules = [rule for rule in results.rules if is_valid(results, rule)]
-    return min(rules, key=lambda rule: values_by_instance(results, rule).mean(), default=None)
+    return min(rules, key=lambda rule: mean_cost(results, rule), default=None)
+
+
+def heuristic_of(results: ResultData) -> str | None:
+    """Return the method that scores 1: the `best_rule`, unless a rule that could be better has not played."""
+    return best_rule(results) if set(results.rules) <= set(results.methods) else None
 
 
 def has_scale_methods(results: ResultData) -> bool:
     """Return whether the naive method and the best rule are valid, and no rule that could be better is missing."""
-    has_all_rules = set(results.rules) <= set(results.methods)
-    return has_all_rules and best_rule(results) is not None and is_valid(results, results.naive)
+    return heuristic_of(results) is not None and is_valid(results, results.naive)
 
 
 def scale_of(results: ResultData) -> Scale | None:
@@ -216,7 +226,33 @@ def is_valid(results: ResultData, method: str) -> bool:
 @computed_once
 def values_by_run(results: ResultData, method: str, field: Literal["objective", "start"] = "objective") -> Array:
     """Return a field of a method's rows, [training runs, instances, seeds]."""
-    values = {(row.run, row.instance, row.seed): getattr(row, field) for row in results.rows_of(method)}
+    return _arranged(results, method, attrgetter(field))
+
+
+def values_by_instance(results: ResultData, method: str, field: Literal["objective", "start"] = "objective") -> Array:
+    """Return a field of a method's rows, averaged over its training runs, [instances, seeds]."""
+    means: Array = values_by_run(results, method, field).mean(axis=0)
+    return means
+
+
+def mean_cost(results: ResultData, method: str) -> float:
+    """Return a method's mean cost, in which each source of instances counts once."""
+    return results.mean_over_sources(values_by_instance(results, method).mean(axis=1))
+
+
+def costs_by_run(results: ResultData, method: str) -> Array:
+    """Return the `mean_cost` of each of a method's training runs, [training runs]."""
+    return np.array([results.mean_over_sources(costs) for costs in values_by_run(results, method).mean(axis=2)])
+
+
+@computed_once
+def metric_by_run(results: ResultData, method: str, metric: str) -> Array:
+    """Return a metric of a method's rows, [training runs, instances, seeds]; NaN where an episode lacks it."""
+    return _arranged(results, method, lambda row: row.metrics.get(metric, np.nan))
+
+
+def _arranged(results: ResultData, method: str, value_of: Callable[[Row], float]) -> Array:
+    values = {(row.run, row.instance, row.seed): value_of(row) for row in results.rows_of(method)}
     runs = sorted({run for run, _, _ in values})
     labels = results.labels
     seeds = results.seeds
@@ -225,10 +261,18 @@ def values_by_run(results: ResultData, method: str, field: Literal["objective", 
     return flat.reshape(len(runs), len(labels), len(seeds))
 
 
-def values_by_instance(results: ResultData, method: str, field: Literal["objective", "start"] = "objective") -> Array:
-    """Return a field of a method's rows, averaged over its training runs, [instances, seeds]."""
-    means: Array = values_by_run(results, method, field).mean(axis=0)
-    return means
+def existing_values(results: ResultData, values: Array) -> Array:
+    """Return the mean of each source, given values [instances, ...] of which any may be NaN. Those are left out."""
+    flat = values.reshape(len(values), -1)
+    has_value = np.asarray(~np.isnan(flat).all(axis=1))
+    sources = list(itertools.compress(results.source_names, has_value))
+    return one_per_source(np.nanmean(flat[has_value], axis=1), sources)
+
+
+def existing_mean(results: ResultData, values: Array) -> float:
+    """Return the mean of the `existing_values`; NaN if there is none."""
+    existing = existing_values(results, values)
+    return float(existing.mean()) if len(existing) else math.nan
 
 
 @computed_once
@@ -292,9 +336,9 @@ def gap_unit(results: ResultData) -> GapUnit:
     return ABSOLUTE if is_small and not results.best_known else PERCENT
 
 
-def margin_over_trainings(results: ResultData, method: str, other: str) -> float:
+def margin_over_trainings(results: ResultData, method: str, other: str, tail: float = TAIL) -> float:
     """Return the margin of error of the difference between two methods that is due to their training seeds."""
-    return math.hypot(_training_margin(results, method), _training_margin(results, other))
+    return math.hypot(*(margin_of_error(costs_by_run(results, each), tail) for each in (method, other)))
 
 
 @computed_once
@@ -303,18 +347,19 @@ def _summarize_method(results: ResultData, method: str, reference: str, scale: S
     kind = results.kinds.get(method, kinds.HEURISTIC)
     valid = is_valid(results, method)
     method_gaps = gaps(results, method)
-    existing_gaps = method_gaps[~np.isnan(method_gaps)]
+    existing_gaps = existing_values(results, method_gaps) if results.sources else method_gaps[~np.isnan(method_gaps)]
     is_best = values_by_instance(results, method) <= best_known(results)[:, None] + GAP_TOLERANCE
 
     objective = mean_interval(independent_values(results, values_by_instance(results, method)))
     if results.n_runs(method) > 1:
-        objective = mean_interval(values_by_run(results, method).mean(axis=(1, 2)))
+        objective = mean_interval(costs_by_run(results, method))
 
     score = None
     if valid and scale is not None and (rule := best_rule(results)) is not None:
         score = scale.score_interval(difference_between(results, method, rule))
 
     difference = difference_between(results, method, reference)
+    differences = independent_differences(results, method, reference)
     is_compared = valid and method != reference and is_valid(results, reference)
     is_unseen = results.is_fair_to(method) and results.is_fair_to(reference)
     has_verdict = is_compared and is_unseen and has_interval(results, method, reference)
@@ -330,18 +375,19 @@ def _summarize_method(results: ResultData, method: str, reference: str, scale: S
         difference=difference,
         is_compared=is_compared,
         verdict=verdict(difference) if has_verdict else None,
-        win_rate=win_rate(independent_differences(results, method, reference)),
-        gap=mean_gap(method_gaps),
+        win_rate=win_rate(differences),
+        tally=Tally.of(differences),
+        gap=existing_mean(results, method_gaps),
         gap_iqm=float(interquartile_mean(existing_gaps, axis=0)) if len(existing_gaps) else math.nan,
-        best_fraction=float(np.mean(valid & (is_best | (method_gaps <= GAP_TOLERANCE)))),
+        best_fraction=results.mean_over_sources((valid & (is_best | (method_gaps <= GAP_TOLERANCE))).mean(axis=1)),
         n_proven=sum(row.proven for row in rows),
         n_out_of_time=sum(_needed_more_time(results, row) for row in rows),
         n_plans=len(rows),
-        decisions=float(np.mean([row.decisions for row in rows])),
+        decisions=float(np.array([row.decisions for row in rows], np.float64).mean()),  # None becomes NaN
         wall=float(np.mean([row.wall for row in rows])),
         cpu=float(np.mean([row.cpu for row in rows])),
         peak_mb=float(np.max([row.peak_mb for row in rows])),
-        metrics=tuple(_summarize_metric(column, rows) for column in results.columns),
+        metrics=tuple(_summarize_metric(results, method, column) for column in results.columns),
     )
 
 
@@ -352,12 +398,15 @@ def _needed_more_time(results: ResultData, row: Row) -> bool:
     return row.out_of_time and not results.is_search(row.method)
 
 
-def difference_between(results: ResultData, method: str, other: str) -> Interval:
-    """Return a method's mean cost minus another's. It has to hold on other instances, and for other training runs."""
-    difference = difference_interval(independent_differences(results, method, other))
+def difference_between(results: ResultData, method: str, other: str, tail: float = TAIL) -> Interval:
+    """Return a method's mean cost minus another's. It has to hold on other instances, and for other training runs.
+
+    `tail` is the probability beyond each end of the interval.
+    """
+    difference = difference_interval(independent_differences(results, method, other), tail)
     if method == other:
         return difference
-    return difference.widened(margin_over_trainings(results, method, other))
+    return difference.widened(margin_over_trainings(results, method, other, tail))
 
 
 def has_interval(results: ResultData, method: str, other: str) -> bool:
@@ -376,29 +425,16 @@ def independent_values(results: ResultData, values: Array) -> Array:
 
     Seeds that all give the same value have only repeated one measurement.
     """
-    is_over_seeds = len(values) == 1 and np.ptp(values) > 0
-    if results.sources and not is_over_seeds:
-        return one_per_source(values.mean(axis=1), [results.sources.get(label, label) for label in results.labels])
-
-    independent: Array = values[0] if is_over_seeds else values.mean(axis=1)
-    return independent
+    if len(values) == 1 and np.ptp(values) > 0:
+        over_seeds: Array = values[0]
+        return over_seeds
+    return one_per_source(values.mean(axis=1), results.source_names)
 
 
-def _training_margin(results: ResultData, method: str) -> float:
-    """Return the margin of error of a method's mean objective over its training runs; 0 for a single run."""
-    return margin_of_error(values_by_run(results, method).mean(axis=(1, 2)))
-
-
-def _summarize_metric(column: Column, rows: Sequence[Row]) -> MetricSummary:
+def _summarize_metric(results: ResultData, method: str, column: Column) -> MetricSummary:
     """Return a metric's mean over the instances, and its margin of error over the training runs or else the seeds."""
-    has_several_runs = any(row.run > 0 for row in rows)
+    values = column.scale * metric_by_run(results, method, column.metric)
+    repetitions = values if len(values) > 1 else values[0].T
 
-    repetitions: dict[int, list[Mapping[str, float]]] = {}
-    for row in rows:
-        repetition = row.run if has_several_runs else row.seed
-        repetitions.setdefault(repetition, []).append(row.metrics)
-
-    means = [means_by_name(metrics).get(column.metric, np.nan) for metrics in repetitions.values()]
-    values = column.scale * np.array(means)
-    margin = margin_of_error(values) if column.interval else 0.0
-    return MetricSummary(float(values.mean()), margin)
+    means = [existing_mean(results, repetition) for repetition in repetitions]
+    return MetricSummary(float(np.mean(means)), margin_of_error(means) if column.interval else 0.0)

@@ -7,6 +7,8 @@ import io
 import itertools
 import json
 import math
+import zipfile
+import zlib
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, fields, replace
@@ -16,22 +18,22 @@ from typing import Any
 
 import numpy as np
 
-from allocenv.core.reporting.rows import Row
+from allocenv.core.reporting.rows import Row, pack_plan
 from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.evaluation.analysis.result_data import COMMANDS, DEFAULTS, PICTURED
 from allocenv.evaluation.analysis.summary import row_gaps
+from allocenv.evaluation.files.migrations import FORMAT
 from allocenv.evaluation.results import Results
-from allocenv.problems.environment_ids import environment_id, recorded_id
-from allocenv.problems.registry import PROBLEMS, built_in_names, split_form
 from allocenv.utils.display.escaping import spreadsheet_csv
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.checksums import CHECKSUM, verify_checksum, with_checksum
 from allocenv.utils.files.io import read_json_object, write_atomically, write_together
-from allocenv.utils.migrations import Format
 from allocenv.utils.validation import convert
 
 FILE = "results.json"
 PLANS = "plans.npz"
 PICTURE = "picture.png"  # an agent in mid-episode, beside a chart that compares it with the baselines
+EPISODE_PICTURES = (PICTURE, *(f"picture-{number}.png" for number in range(2, 7)))  # one for each of the best agents
 
 # JSON has neither NaN nor infinity, so these values are stored as null.
 _NULL_VALUES = {
@@ -42,19 +44,6 @@ _NULL_VALUES = {
     "bound": -math.inf,
     "limit": math.inf,
 }
-
-
-def _add_environment(entries: dict[str, Any]) -> dict[str, Any]:
-    """Format 7 has the environment's id. That of a variant stays unknown, since only the user's code could tell."""
-    name = str(entries.get("problem"))
-    if name not in built_in_names():
-        return entries
-
-    problem, params = split_form(name)
-    return entries | {"environment": recorded_id(None, environment_id(PROBLEMS[problem], params))}
-
-
-FORMAT = Format(oldest=6, migrations=[_add_environment], prefix="allocenv-results-")
 
 
 def write_results(results: Results, folder: Path) -> list[Path]:
@@ -109,9 +98,44 @@ def read_results(path: Path) -> Results:
         if PureWindowsPath(name).name != name or "\0" in name:  # a path of Windows may have either separator
             raise InputError(source, "pictures", name, "the name of a file beside the results")
 
+    _validate_details(results, source)
+
     # Verify the checksum last, because the other checks can name the faulty field.
     verify_checksum(document, source)
     return _converted(results)
+
+
+def with_plans(results: Results, folder: Path) -> Results:
+    """Return results that `read_results` has read from a folder, with the plans that lie beside them.
+
+    Raises:
+        InputError: the plans are missing or damaged.
+    """
+    try:
+        with np.load(folder / PLANS) as archive:
+            plans = dict(archive)
+    except (OSError, EOFError, ValueError, zipfile.BadZipFile, zlib.error) as error:
+        raise InputError(str(folder / PLANS), "content", str(error), "an archive of plans") from error
+
+    packed_plans = {name: pack_plan(plan) for name, plan in plans.items()}
+    return replace(
+        results, rows=[replace(row, packed_plan=packed_plans.get(_plan_name(row), "")) for row in results.rows]
+    )
+
+
+def _validate_details(results: Results, source: str) -> None:
+    """Raise InputError if one of the entries of `details` that a report reads has another form than we write."""
+    for key, form in ((PICTURED, dict[str, str]), (DEFAULTS, dict[str, str]), (COMMANDS, list[str])):
+        if key in results.details:
+            convert(results.details[key], form, source, f"details.{key}")
+
+    for name, method in results.details.get(PICTURED, {}).items():
+        if name not in results.pictures or method not in results.methods:
+            raise InputError(source, f"details.{PICTURED}", name, "one of the pictures, with one of the methods")
+
+
+def _plan_name(row: Row) -> str:
+    return f"{row.method}/{row.instance}/{row.run}/{row.seed}"
 
 
 def _converted(results: Results) -> Results:
@@ -150,7 +174,7 @@ def _to_csv(records: Sequence[Mapping[str, Any]]) -> str:
 
 def _to_plans(rows: Sequence[Row]) -> bytes:
     """Return an archive with the actions [n, 2] of each row that has a plan, as `METHOD/INSTANCE/RUN/SEED`."""
-    plans = {f"{row.method}/{row.instance}/{row.run}/{row.seed}": row.plan for row in rows if row.packed_plan}
+    plans = {_plan_name(row): row.plan for row in rows if row.packed_plan}
     buffer = io.BytesIO()
     np.savez_compressed(buffer, **plans)  # type: ignore[arg-type]
     return buffer.getvalue()

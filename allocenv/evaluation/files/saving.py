@@ -6,7 +6,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from allocenv.core.reporting.report import Picture
-from allocenv.evaluation.files.result_files import FILE, PICTURE, PLANS, rewrite_document, write_results
+from allocenv.evaluation.analysis.result_data import PICTURED
+from allocenv.evaluation.files.result_files import EPISODE_PICTURES, FILE, PLANS, rewrite_document, write_results
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.text import markdown_table
 from allocenv.utils.display.plotting import name_figure, to_png
@@ -17,7 +18,9 @@ from allocenv.utils.files.ownership import OutputFiles
 TABLE_FILE = "table.md"
 UNFINISHED = "is_being_saved"  # this entry of `details` stays if saving fails, and lets the command be run again
 
-EVALUATION_FILES = OutputFiles(FILE, '"allocenv-results-', ("rows.csv", "rows.parquet", PLANS, TABLE_FILE, PICTURE))
+EVALUATION_FILES = OutputFiles(
+    FILE, '"allocenv-results-', ("rows.csv", "rows.parquet", PLANS, TABLE_FILE, *EPISODE_PICTURES)
+)
 
 
 class PictureFile(NamedTuple):
@@ -26,6 +29,7 @@ class PictureFile(NamedTuple):
     name: str
     caption: str
     content: bytes
+    method: str = ""  # the one that has played, if it shows an episode
 
 
 def validate_unused(folder: Path) -> None:
@@ -59,5 +63,6 @@ def save_results(results: Results, draw_fn: Callable[[Results], Sequence[Picture
 
     captions = {picture.name: picture.caption for picture in pictures}
     write_atomically(folder / TABLE_FILE, markdown_table(results))
-    rewrite_document(replace(results, pictures=captions), folder)
+    pictured = {picture.name: picture.method for picture in pictures if picture.method}
+    rewrite_document(replace(results, pictures=captions, details={**results.details, PICTURED: pictured}), folder)
     return [*result_files, *(folder / name for name in captions), folder / TABLE_FILE]

@@ -40,7 +40,7 @@ def near_copy_cautions(originals: Mapping[str, str], n_instances: int, own_data:
     copy, original = next(iter(originals.items()))
     text = (
         f"{len(originals)} of these {n_instances} instances, such as {copy}, share many of their {own_data.parts_name} "
-        f"with an earlier one, such as {original}. In the intervals and the advice, such instances count as one."
+        f"with an earlier one, such as {original}. Such instances count as one, with their mean."
     )
     return [Note(text, Weight.CAUTION)]
 

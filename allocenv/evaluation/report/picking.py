@@ -4,7 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
-from allocenv.evaluation.analysis.result_data import SHOWN
+from allocenv.evaluation.analysis.result_data import PICTURED, SHOWN
 from allocenv.evaluation.analysis.summary import REFERENCE_ROLES, choose_reference, find_reference
 from allocenv.evaluation.report.charts import UNFINISHED, CurveGroup
 from allocenv.evaluation.results import Results
@@ -55,22 +55,35 @@ def picked_results(results: Results, picks: Mapping[str, str | None], reference:
     kept = {*labels, reference, results.naive, *results.rules}
     _validate_distinct([labels.get(method, method) for method in kept])
 
-    def of_kept(by_method: Mapping[str, T]) -> dict[str, T]:
-        return {method: value for method, value in by_method.items() if method in kept}
+    places = {labels[method]: index for index, method in enumerate(methods.values()) if method is not None}
 
     # The stored notes still have the methods' own names.
     renamings = ", ".join(f"{label} is {method}" for method, label in labels.items() if label != method)
     picked = replace(
-        results,
+        without_methods(results, set(results.methods) - kept),
         notes=(*results.notes, Note(f"{renamings}.", Weight.DETAIL)) if renamings else results.notes,
-        rows=[row for row in results.rows if row.method in kept],
-        kinds=of_kept(results.kinds),
-        warnings=of_kept(results.warnings),
-        checkpoints=of_kept(results.checkpoints),
-        trainings=of_kept(results.trainings),
-        details={**results.details, "reference": reference, SHOWN: list(labels.values())},
     )
+    picked = replace(picked, details={**picked.details, "reference": reference, SHOWN: places})
     return with_new_names(picked, labels)
+
+
+def without_methods(results: Results, methods: Collection[str]) -> Results:
+    """Return the results without the rows of these methods, and without the pictures of their episodes."""
+
+    def of_others(by_method: Mapping[str, T]) -> dict[str, T]:
+        return {method: value for method, value in by_method.items() if method not in methods}
+
+    pictured = results.details.get(PICTURED, {})
+    return replace(
+        results,
+        rows=[row for row in results.rows if row.method not in methods],
+        kinds=of_others(results.kinds),
+        warnings=of_others(results.warnings),
+        checkpoints=of_others(results.checkpoints),
+        trainings=of_others(results.trainings),
+        pictures={name: caption for name, caption in results.pictures.items() if pictured.get(name) not in methods},
+        details={**results.details, PICTURED: {name: each for name, each in pictured.items() if each not in methods}},
+    )
 
 
 def picked_curves(group: CurveGroup, picks: Mapping[str, str | None]) -> CurveGroup | None:
@@ -113,6 +126,7 @@ def with_new_names(results: Results, names: Mapping[str, str]) -> Results:
     details = {
         **results.details,
         "reference": (reference := results.details.get("reference")) and new_name(reference),
+        PICTURED: {name: new_name(method) for name, method in results.details.get(PICTURED, {}).items()},
         "reused": list(map(new_name, results.details.get("reused", ()))),
     }
     return replace(

@@ -16,7 +16,8 @@ from allocenv.core.reporting.report import BEST_KNOWN
 from allocenv.core.reporting.rows import Column, Row
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.reporting.statistics import means_by_name
-from allocenv.evaluation.analysis.result_data import METRIC_LABELS, SHOWS_EXCESS
+from allocenv.evaluation.analysis.result_data import COMMANDS, DEFAULTS, METRIC_LABELS, SHOWS_EXCESS
+from allocenv.evaluation.analysis.series import default_params
 from allocenv.evaluation.inputs.near_copies import with_near_copies
 from allocenv.evaluation.inputs.setting import Setting, validated_notes
 from allocenv.evaluation.results import Results
@@ -29,6 +30,7 @@ from allocenv.evaluation.running.notes import (
     stop_rule_cautions,
     time_notes,
 )
+from allocenv.evaluation.running.repeating import train_commands
 from allocenv.evaluation.running.runner import MethodRunner
 from allocenv.problems.descriptions import baseline_descriptions, problem_description
 from allocenv.problems.environment_ids import environment_id_of
@@ -55,6 +57,7 @@ def results_without_rows(
     baselines = [row for row, method in methods.items() if method.is_baseline]
 
     sources = {label: source for label, instance in setting.instances if (source := report.source(instance))}
+    trainings = job.trainings()
     exposures = find_exposures(job)
     trained_rows = [row for row, by_instance in exposures.items() if Exposure.TRAINED in by_instance]
 
@@ -75,7 +78,11 @@ def results_without_rows(
         sources=with_near_copies(sources, setting.originals),
         params=job.shown_params,
         provenance={**provenance(), "seed": job.seed},
-        details={"reference": reference},
+        details={
+            "reference": reference,
+            DEFAULTS: default_params(type(setting.problem), setting.params, setting.origin),
+            COMMANDS: [*train_commands(job.agents, trainings), setting.command] if setting.command else [],
+        },
         notes=(
             *setting.notes,
             *job.environment_notes(),
@@ -97,7 +104,7 @@ def results_without_rows(
         problem_description=problem_description(setting.problem),
         descriptions={row: descriptions.get(row.removeprefix(BUILT_IN_PREFIX), "") for row in baselines},
         environment=environment_id_of(setting.problem),
-        trainings=job.trainings(),
+        trainings=trainings,
     )
 
 

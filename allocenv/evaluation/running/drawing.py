@@ -17,8 +17,8 @@ from allocenv.core.solving.clock import counted
 from allocenv.core.solving.replay import states_along
 from allocenv.core.solving.solver import Moment, SolverOptions
 from allocenv.evaluation import kinds
-from allocenv.evaluation.analysis.summary import best_rule, choose_reference, featured_methods, summarize
-from allocenv.evaluation.files.result_files import PICTURE
+from allocenv.evaluation.analysis.summary import choose_reference, featured_methods, heuristic_of, summarize
+from allocenv.evaluation.files.result_files import EPISODE_PICTURES
 from allocenv.evaluation.files.saving import PictureFile, chart_files
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.running.objective_chart import Line, ObjectiveChart
@@ -110,8 +110,8 @@ class Scene:
 
 
 def draw_pictures(runner: MethodRunner, results: Results) -> list[PictureFile]:
-    """Return the picture of an episode, and the problem's own charts."""
-    pictures = _draw_episode(runner, results.final())
+    """Return the pictures of episodes, and the problem's own charts."""
+    pictures = _draw_episodes(runner, results.final())
 
     draw_charts = spec_of(runner.problem).report.draw
     charts = draw_charts(runner.problem, results.rows) if draw_charts else {}
@@ -140,7 +140,7 @@ def typical_rows(rows: Sequence[Row], method: str, baselines: Sequence[str | Non
 
     differences = own_costs - baseline_costs[0] if baseline_costs else np.zeros(len(candidates))
     agreeing = np.flatnonzero(differences * differences.mean() >= 0)
-    is_still = [own_row.decisions <= 1 for own_row, *_ in candidates]
+    is_still = [own_row.decisions in (0, 1) for own_row, *_ in candidates]
     return candidates[min(agreeing, key=lambda index: (is_still[index], distances[index]), default=0)]
 
 
@@ -186,14 +186,26 @@ def _distances_from_mean(costs: Array, baseline_costs: Array) -> Array:
     return scaled_distances
 
 
-def _draw_episode(runner: MethodRunner, results: Results) -> list[PictureFile]:
-    """Draw the best featured method that can be drawn. Without the best heuristic, the reference takes its place."""
-    roles = Roles(best_rule(results), results.naive)
+def _draw_episodes(runner: MethodRunner, results: Results) -> list[PictureFile]:
+    """Draw each of the user's agents, or else the best featured method that can be drawn.
+
+    Without the best heuristic, the reference takes its place.
+    """
+    roles = Roles(heuristic_of(results), results.naive)
     baselines = [roles.heuristic or choose_reference(results), roles.naive]
 
+    # The means count each source once, so the choice of a typical instance does too.
+    labels = dict(zip(results.source_names or results.labels, results.labels, strict=True)).values()
+    candidate_rows = [row for row in results.rows if row.instance in labels] if results.sources else results.rows
+
+    pictures: list[PictureFile] = []
     for method in dict.fromkeys(summary.method for summary in (*featured_methods(results), *summarize(results))):
-        rows = typical_rows(results.rows, method, baselines)
+        is_agent = results.kinds.get(method) == kinds.YOURS and method not in results.searches
+        if len(pictures) == len(EPISODE_PICTURES) or (pictures and not is_agent):
+            continue
+
+        rows = typical_rows(candidate_rows, method, baselines)
         if rows and (scene := Scene(runner, rows, roles, results.origin)).lines:
             (frame,) = scene.frames([MID_EPISODE])
-            return [PictureFile(PICTURE, scene.caption, pixels_to_png(frame))]
-    return []
+            pictures.append(PictureFile(EPISODE_PICTURES[len(pictures)], scene.caption, pixels_to_png(frame), method))
+    return pictures

@@ -58,7 +58,7 @@ def range_cautions(job: EvaluationJob, rows: Sequence[Row]) -> list[Note]:
             continue  # the instances are of the kind that it was trained on
 
         own_rows = [row for row in rows if row.method == name and row.run == 0 and row.legal]
-        longest_rows = sorted(own_rows, key=lambda row: -row.decisions)[:N_MEASURED_EPISODES]
+        longest_rows = sorted(own_rows, key=lambda row: -(row.decisions or 0))[:N_MEASURED_EPISODES]
         plans = [(instances[row.instance], row.plan) for row in longest_rows if row.plan is not None]
 
         ranges = ranges_in_plans(problem_for(agent, setting.problem), plans, agent.graph)

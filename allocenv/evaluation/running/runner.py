@@ -249,8 +249,8 @@ def _row(problem: Problem, label: str, name: str, solution: Solution, replay_res
         curves=spec_of(problem).report.curves(replay_result.state, 0),
         proven=solution.proven,
     )
-    if solution.measurement is None or len(solution.actions):
-        row = replace(row, packed_plan=pack_plan(solution.actions))
+    has_plan = solution.measurement is None or len(solution.actions) > 0
+    row = replace(row, packed_plan=pack_plan(solution.actions)) if has_plan else replace(row, decisions=None)
     if solution.measurement is None:
         return row
 

@@ -7,18 +7,27 @@ import math
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.agents.files.step_unit import DECISIONS
 from allocenv.agents.training.summary import describe_earlier_checkpoints
 from allocenv.core.reporting.decimals import decimals_for, format_margin, format_number
-from allocenv.core.reporting.differences import format_difference
-from allocenv.core.reporting.score import score_decimals
+from allocenv.core.reporting.differences import format_difference, format_tie
+from allocenv.core.reporting.score import Verdict, score_decimals
 from allocenv.evaluation.analysis.result_data import ResultData
-from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, mean_gap, row_gaps, values_by_instance
+from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, mean_cost, mean_gap, row_gaps
 from allocenv.evaluation.tables.trainings import decisions_of
 from allocenv.utils.frozen import computed_once
 
 NO_VALUE = "–"
 TIME = "time (s)"
+
+
+class Difference(NamedTuple):
+    """A difference to the reference method in words."""
+
+    text: str  # such as `3.6% ± 1.2 better`
+    verdict: Verdict | None = None
+    tie: str = ""  # if the verdict is undecided, the ends of the interval, which the report shows in place of the text
 
 
 class Cell(NamedTuple):
@@ -29,6 +38,7 @@ class Cell(NamedTuple):
     number: float | None = None  # the value to sort by; None in a text column
     interval: str = ""
     optional: bool = False  # whether its column is left out if all rows have the same text
+    difference: Difference | None = None  # set if the cell shows one
 
     @property
     def full_text(self) -> str:
@@ -36,17 +46,35 @@ class Cell(NamedTuple):
         return f"{self.text} {self.interval}" if self.interval else self.text
 
 
-def name_cell(summary: MethodSummary, results: ResultData, warning: str | None, with_seeds: bool = True) -> Cell:
-    """Return the method's name, annotated with its training seeds, an earlier checkpoint, and any fault."""
+def name_cell(summary: MethodSummary, results: ResultData, warning: str | None, is_plain: bool = False) -> Cell:
+    """Return the method's name, followed by the `remarks_on` it."""
+    remarks = remarks_on(summary, results, warning, is_plain)
+    return Cell("method", f"{summary.method} ({', '.join(remarks)})" if remarks else summary.method)
+
+
+def checkpoint_remark(results: ResultData, method: str) -> str:
+    """Return a remark if a trained agent plays with an earlier checkpoint than its last; otherwise nothing."""
+    checkpoints = results.checkpoints.get(method, ())
+    if _count_untrained(checkpoints) == len(checkpoints):
+        return ""
+    steps = [(checkpoint.step, checkpoint.last_step) for checkpoint in checkpoints]
+    return describe_earlier_checkpoints(steps, checkpoints[0].unit)
+
+
+def _count_untrained(checkpoints: Sequence[CheckpointInfo]) -> int:
+    return sum(checkpoint.step == 0 and not checkpoint.has_init for checkpoint in checkpoints)
+
+
+def remarks_on(summary: MethodSummary, results: ResultData, warning: str | None, is_plain: bool = False) -> list[str]:
+    """Return a method's faults and, unless it `is_plain`, its number of training seeds and any earlier checkpoint."""
     checkpoints = results.checkpoints.get(summary.method, ())
 
     remarks = []
-    if with_seeds and summary.n_runs > 1:
+    if summary.n_runs > 1 and not is_plain:
         remarks.append(f"{summary.n_runs} seeds")
-    if n_untrained := sum(checkpoint.step == 0 and not checkpoint.has_init for checkpoint in checkpoints):
+    if n_untrained := _count_untrained(checkpoints):
         remarks.append("UNTRAINED" if n_untrained == len(checkpoints) else f"{n_untrained} UNTRAINED")
-    steps = [(checkpoint.step, checkpoint.last_step) for checkpoint in checkpoints]
-    if n_untrained < len(checkpoints) and (earlier := describe_earlier_checkpoints(steps, checkpoints[0].unit)):
+    if not is_plain and (earlier := checkpoint_remark(results, summary.method)):
         remarks.append(earlier)
     if any(checkpoint.edited_code for checkpoint in checkpoints):
         remarks.append("file changed")
@@ -58,9 +86,7 @@ def name_cell(summary: MethodSummary, results: ResultData, warning: str | None, 
         remarks.append("ILLEGAL")
     if warning is not None:
         remarks.append(warning)
-
-    text = f"{summary.method} ({', '.join(remarks)})" if remarks else summary.method
-    return Cell("method", text)
+    return remarks
 
 
 def score_cell(summary: MethodSummary, results: ResultData) -> Cell:
@@ -110,18 +136,25 @@ def excess_cells(summary: MethodSummary, results: ResultData) -> list[Cell]:
     return [Cell("excess", f"{100 * excess:.2f}%", excess) if summary.legal else Cell("excess", NO_VALUE, math.nan)]
 
 
-def difference_cell(summary: MethodSummary, results: ResultData, reference: str) -> Cell:
-    """Return the paired difference to the reference method, such as `3.6% ± 1.2 better`."""
-    header = f"vs. {reference}"
+def difference_of(summary: MethodSummary, results: ResultData, reference: str) -> Difference:
+    """Return the paired difference to the reference method. That method itself has an empty one."""
     if summary.method == reference:
-        return Cell(header, "", 0.0)
+        return Difference("")
     if not (summary.is_compared and results.is_fair_to(summary.method) and results.is_fair_to(reference)):
-        return Cell(header, NO_VALUE, math.nan)
+        return Difference(NO_VALUE)
 
     difference = summary.difference
-    reference_cost = float(values_by_instance(results.final(), reference).mean())
+    reference_cost = mean_cost(results.final(), reference)
     text = format_difference(difference if summary.verdict else difference.mean, reference_cost)
-    return Cell(header, text, difference.mean)
+    tie = format_tie(difference, reference_cost) if summary.verdict == "undecided" else ""
+    return Difference(text, summary.verdict, tie)
+
+
+def difference_cell(summary: MethodSummary, results: ResultData, reference: str) -> Cell:
+    """Return the cell of `difference_of`."""
+    difference = difference_of(summary, results, reference)
+    number = math.nan if difference.text == NO_VALUE else summary.difference.mean
+    return Cell(f"vs. {reference}", difference.text, number, difference=difference)
 
 
 def main_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
@@ -145,7 +178,7 @@ def metric_cells(summary: MethodSummary, results: ResultData, brief: bool = Fals
         margin = round(metric.margin, column.digits)
         interval = f"± {margin:,.{column.digits}f}" if margin > 0 else ""
         if column.brief or not brief:
-            text = f"{metric.mean:,.{column.digits}f}"
+            text = _blank_if_unknown(metric.mean, f",.{column.digits}f")
             is_optional = not (column.is_main or column.is_absolute)
             cells.append(Cell(column.header, text, metric.mean, interval, is_optional))
     return cells
@@ -164,11 +197,12 @@ def proof_cell(summary: MethodSummary) -> Cell:
     return Cell("proven optimal", f"{summary.n_proven}/{summary.n_plans}", summary.n_proven)
 
 
-def detail_cells(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
+def detail_cells(summary: MethodSummary, results: ResultData) -> list[Cell]:
     """Return the cells that only the HTML report has room for."""
     unit = gap_unit(results)
+    tally = " / ".join(map(str, summary.tally))
     rankings = [
-        Cell(f"win rate against {reference}", f"{100 * summary.win_rate:.0f}%", summary.win_rate),
+        Cell("wins / ties / losses", tally if summary.is_compared else "", summary.win_rate),
         *([] if results.best_known else [gap_cell(summary, results)]),  # otherwise, it is among the main cells
         Cell("IQM of gaps", unit.text(summary.gap_iqm), summary.gap_iqm),
         Cell("best or tied", f"{100 * summary.best_fraction:.0f}%", summary.best_fraction),
@@ -177,9 +211,9 @@ def detail_cells(summary: MethodSummary, results: ResultData, reference: str) ->
         rankings = [cell._replace(text=NO_VALUE) for cell in rankings]
 
     costs = [
-        Cell("decisions per episode", f"{summary.decisions:.1f}", summary.decisions),
+        Cell("decisions per episode", _blank_if_unknown(summary.decisions, ".1f"), summary.decisions),
         Cell("CPU time (s)", _seconds_text(summary.cpu), summary.cpu),
-        Cell("peak memory (MB)", f"{summary.peak_mb:.3g}", summary.peak_mb),
+        Cell("peak memory (MB)", _blank_if_unknown(summary.peak_mb, ".3g"), summary.peak_mb),
     ]
     return [cell._replace(optional=True) for cell in (*rankings, *costs)]
 
@@ -211,4 +245,8 @@ def _seconds_text(seconds: float) -> str:
     """Return a time in at most six characters, without an exponent."""
     if seconds < 0.01:
         return f"{seconds:.4f}"
-    return f"{seconds:.3g}" if seconds < 100 else f"{seconds:.0f}"
+    return _blank_if_unknown(seconds, ".3g" if seconds < 100 else ".0f")
+
+
+def _blank_if_unknown(value: float, spec: str) -> str:
+    return "" if math.isnan(value) else format(value, spec)

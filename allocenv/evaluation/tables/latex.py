@@ -1,7 +1,7 @@
 """Results as a table for a paper, with plain names and one kind of interval: that of a paired difference."""
 
 import textwrap
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import (
@@ -12,7 +12,8 @@ from allocenv.evaluation.analysis.summary import (
     shown_summaries,
     summarize,
 )
-from allocenv.evaluation.tables.columns import NO_VALUE, Cell, main_cells, name_cell, without_constant_columns
+from allocenv.evaluation.tables.columns import Cell, checkpoint_remark, main_cells, name_cell, without_constant_columns
+from allocenv.evaluation.tables.grid import METHOD, Grid
 from allocenv.evaluation.tables.sentences import (
     NOT_SIGNIFICANT_SENTENCE,
     PARTIAL_GAP,
@@ -25,7 +26,11 @@ from allocenv.evaluation.tables.sentences import (
 from allocenv.utils.display.escaping import latex_text
 from allocenv.utils.errors import printable
 
-NOTE_WIDTH = 80  # characters; a longer line would widen the table
+NOTE_WIDTH = 80  # characters; a longer line would widen a table of LaTeX
+BETWEEN_TABLES = "\n\\medskip\n"
+GRID_WIDTH = 92  # characters, most of them small, that fit the text of a page
+
+_LATEX_SYMBOLS = str.maketrans({"±": r"$\pm$", "↑": r"$\uparrow$", "↓": r"$\downarrow$"})
 
 
 def latex_table(results: ResultData, reference: str | None = None) -> str:
@@ -36,24 +41,35 @@ def latex_table(results: ResultData, reference: str | None = None) -> str:
         [_row(summary, results, reference) for summary in shown_summaries(results, reference)]
     )
     alignments = "".join("l" if cell.number is None or cell.header == "score" else "r" for cell in rows[0])
-    note_lines = map(_with_plus_minus, textwrap.wrap(_note(results, reference), NOTE_WIDTH, break_on_hyphens=False))
+    lines = [_line(_words(cell.header) for cell in rows[0]), r"\midrule"]
+    lines += [_line(map(_cell_text, row)) for row in rows]
+    return _tabular(table_title(results), alignments, lines, _notes(results, reference))
 
-    lines = [
-        f"% {printable(table_title(results))}",
-        rf"\begin{{tabular}}{{{alignments}}}",
-        r"\toprule",
-        _line(latex_text(cell.header) for cell in rows[0]),
-        r"\midrule",
-        *(_line(map(_cell_text, row)) for row in rows),
-        r"\bottomrule",
-        *(rf"\multicolumn{{{len(alignments)}}}{{l}}{{\footnotesize {text}}} \\" for text in note_lines),
-        r"\end{tabular}",
-    ]
-    return "\n".join(lines) + "\n"
+
+def grid_as_latex(grid: Grid) -> str:
+    """Return a `tabular` with each difference in small type below its mean. It needs the package booktabs."""
+    parts = list(grid.parts(GRID_WIDTH))
+    notes = [[] if part is not parts[-1] else [f"{grid.title}.", *grid.notes] for part in parts]
+    return BETWEEN_TABLES.join(map(_grid_part, parts, notes))
+
+
+def _grid_part(grid: Grid, notes: Sequence[str]) -> str:
+    lines: list[str] = []
+    for heading, rows in grid.blocks.items():
+        lines += [r"\midrule"] if lines else []
+        lines += [_line(map(_words, [heading or METHOD, *grid.headers])), r"\midrule"]
+
+        for method, entries in rows.items():
+            lines.append(_line([_words(method), *(_number(entry.value) for entry in entries)]))
+            if any(entry.difference.text for entry in entries):
+                differences = (rf"{{\scriptsize {_words(entry.difference.text)}}}" for entry in entries)
+                lines[-1] += "[-0.6ex]"
+                lines.append(_line(["", *differences]))
+    return _tabular(grid.title, "l" + "r" * len(grid.headers), lines, notes)
 
 
 def _row(summary: MethodSummary, results: ResultData, reference: str) -> list[Cell]:
-    name = name_cell(summary, results, results.warnings.get(summary.method), with_seeds=False)
+    name = name_cell(summary, results, results.warnings.get(summary.method), is_plain=True)
     is_trained = summary.n_runs > 1 or summary.method in results.checkpoints
     seeds = Cell("seeds", str(summary.n_runs) if is_trained else "", summary.n_runs)
 
@@ -61,7 +77,7 @@ def _row(summary: MethodSummary, results: ResultData, reference: str) -> list[Ce
     return [name, seeds, decisions, score, objective._replace(interval=""), *gap, difference, seconds]
 
 
-def _note(results: ResultData, reference: str) -> str:
+def _notes(results: ResultData, reference: str) -> list[str]:
     sentences = [f"Objective: {results.objective_label}; mean of {count_instances(results)}{origin_ending(results)}."]
     if scale_of(results) is not None:
         sentences.append(f"Score: 0 is {results.naive}, and 1 is the best heuristic, {best_rule(results)}.")
@@ -71,20 +87,47 @@ def _note(results: ResultData, reference: str) -> str:
         sentences.append(NOT_SIGNIFICANT_SENTENCE)
     if results.best_known and not all(row.legal for row in results.rows):
         sentences.append(PARTIAL_GAP)
-    return " ".join([*sentences, *setting_sentences(results)])
+    return [*sentences, *_earlier_checkpoints(results), *setting_sentences(results)]
+
+
+def _earlier_checkpoints(results: ResultData) -> list[str]:
+    """Return what the other formats add to a name. Here the name may be a paper's label, which stays as it is."""
+    remarks = {each.method: checkpoint_remark(results, each.method) for each in shown_summaries(results)}
+    return [f"{method}: {remark}." for method, remark in remarks.items() if remark]
 
 
 def _cell_text(cell: Cell) -> str:
-    if cell.number is None or cell.text in ("", NO_VALUE) or cell.header.startswith("vs. "):
-        return _with_plus_minus(cell.full_text)
-    return (
-        "$" + cell.full_text.replace("±", r"\pm").replace("%", r"\%").replace(",", "{,}") + "$"
-    )  # for a true minus sign
+    is_text = cell.number is None or cell.header.startswith("vs. ")
+    return _words(cell.full_text) if is_text else _number(cell.full_text)
 
 
-def _with_plus_minus(text: str) -> str:
-    return latex_text(text).replace("±", r"$\pm$")
+def _tabular(title: str, alignments: str, lines: Sequence[str], notes: Sequence[str]) -> str:
+    """Return a `tabular` of booktabs with these lines of LaTeX. The title becomes a comment."""
+    note_lines = map(_words, textwrap.wrap(" ".join(notes), NOTE_WIDTH, break_on_hyphens=False))
+    all_lines = [
+        f"% {printable(title)}",
+        rf"\begin{{tabular}}{{{alignments}}}",
+        r"\toprule",
+        *lines,
+        r"\bottomrule",
+        *(rf"\multicolumn{{{len(alignments)}}}{{l}}{{\footnotesize {text}}} \\" for text in note_lines),
+        r"\end{tabular}",
+    ]
+    return "\n".join(all_lines) + "\n"
 
 
-def _line(texts: Iterable[str]) -> str:
-    return " & ".join(texts) + r" \\"
+def _line(cells: Iterable[str]) -> str:
+    """Return a row of a `tabular`, given the LaTeX of its cells."""
+    return " & ".join(cells) + r" \\"
+
+
+def _words(text: str) -> str:
+    """Return a text as LaTeX, with the signs that our tables use."""
+    return latex_text(text).translate(_LATEX_SYMBOLS)
+
+
+def _number(text: str) -> str:
+    """Return a number and its margin as mathematics, for a true minus sign. A cell without digits stays a text."""
+    if not any(map(str.isdigit, text)):
+        return _words(text)
+    return "$" + text.replace("±", r"\pm").replace("%", r"\%").replace(",", "{,}") + "$"

@@ -19,14 +19,14 @@ from allocenv.evaluation.analysis.summary import (
     difference_between,
     featured_methods,
     find_reference,
+    heuristic_of,
     summarize,
 )
-from allocenv.evaluation.tables.columns import NO_VALUE, difference_cell, name_cell
+from allocenv.evaluation.tables.columns import NO_VALUE, difference_of, name_cell
 from allocenv.evaluation.tables.sentences import (
-    INTERVAL_SENTENCE,
     NOT_SIGNIFICANT_SENTENCE,
-    cautions,
-    describe_warnings,
+    describe_coverage,
+    doubts,
 )
 from allocenv.evaluation.tables.text import markdown_grid, wrap_sentences
 from allocenv.evaluation.tables.trainings import describe_differences, describe_lengths
@@ -99,7 +99,8 @@ def overview_rows(results: ResultData, label: str, reference: str | None = None)
 
     featured = featured_methods(results, reference)
     if shown := results.details.get(SHOWN):
-        featured = [summaries[method] for method in shown if summaries[method] in featured] or featured
+        picked = [summaries[method] for method in shown if method != reference]
+        featured = [summary for summary in picked if summary in featured] or picked[:1] or [summaries[reference]]
     own_agents = [summary for summary in featured if summary.kind == kinds.YOURS]
     pretrained = next((summary for summary in featured if summary.kind == kinds.PRETRAINED and own_agents), None)
     return [
@@ -110,20 +111,20 @@ def overview_rows(results: ResultData, label: str, reference: str | None = None)
 
 def overview_of(rows: Sequence[OverviewRow]) -> Overview:
     """Return the table of these rows. It leaves out columns that would be empty, and names that say nothing."""
-    reference = "heuristic" if _are_all_against_heuristics(rows) else "reference"
+    reference = reference_role(rows)
     are_all_yours = all(row.agent.kind == kinds.YOURS for row in rows)
     result = "yours" if are_all_yours else "result"
 
     columns = {
         "problem": [row.problem for row in rows],
         "objective": [f"{row.results.objective} {row.results.objective_label.arrow}" for row in rows],
-        "naive": [_objective_text(row, row.naive) for row in rows],
-        reference: [_objective_text(row, row.reference) if row.has_reference else NO_VALUE for row in rows],
+        "naive": [objective_text(row, row.naive) for row in rows],
+        reference: [objective_text(row, row.reference) if row.has_reference else NO_VALUE for row in rows],
         "agent": [row.agent_name for row in rows],
-        result: [_objective_text(row, row.agent) for row in rows],
+        result: [objective_text(row, row.agent) for row in rows],
         "vs. naive": [_lead_over_naive(row) for row in rows],
         f"vs. {reference}": [difference_text(row) for row in rows],
-        "pretrained": [_objective_text(row, row.pretrained) for row in rows],
+        "pretrained": [objective_text(row, row.pretrained) for row in rows],
     }
 
     has_one_row_each = len({row.results.problem for row in rows}) == len(rows)
@@ -137,21 +138,31 @@ def overview_of(rows: Sequence[OverviewRow]) -> Overview:
 
 def difference_text(row: OverviewRow) -> str:
     """Return the agent's difference to the row's reference, such as `10.4% ± 4.5 better`."""
-    return difference_cell(row.agent, row.results, row.reference.method).text or NO_VALUE
+    return difference_of(row.agent, row.results, row.reference.method).text or NO_VALUE
 
 
 def describe_result(row: OverviewRow) -> str:
     """Return a sentence with the agent's verdict, and the two objectives behind it; empty without a verdict."""
-    relations = {"better": "beats", "worse": "is behind", "undecided": "is not clearly different from"}
-    if row.agent.verdict is None:
+    relations = {"better": "beats", "worse": "loses to", "undecided": "ties with"}
+    agent, results = row.agent, row.results
+    if agent.verdict is None:
         return ""
 
-    subject = f"Your agent {row.agent.method}" if row.agent.kind == kinds.YOURS else row.agent_name
-    own, other = (_objective_text(row, method) for method in (row.agent, row.reference))
-    difference = difference_text(row).removesuffix(NOT_SIGNIFICANT)
+    subjects = {kinds.YOURS: f"Your agent {agent.method}", kinds.PRETRAINED: "The pretrained agent"}
+    is_named = agent.kind == kinds.PRETRAINED != agent.method
+    subject = subjects.get(agent.kind, row.agent_name) + (f" {agent.method}" if is_named else "")
+    whose = (
+        f"the mean {results.objective} of its {agent.n_runs} seeds" if agent.n_runs > 1 else f"its {results.objective}"
+    )
+    own, other = (objective_text(row, method) for method in (agent, row.reference))
+
+    difference = difference_of(agent, results, row.reference.method)
+    sample = f"{len(results.labels):,} instances"
+    if results.n_independent < len(results.labels):
+        sample += f", which count as {results.n_independent:,}"
     return (
-        f"{subject} {relations[row.agent.verdict]} {row.reference.method}: its {row.results.objective} is {own} "
-        f"against {other} ({difference}, on {len(row.results.labels):,} instances)."
+        f"{subject} {relations[agent.verdict]} {row.reference.method}: {whose} is {own} against {other} "
+        f"({difference.tie or difference.text}, on {sample})."
     )
 
 
@@ -179,7 +190,7 @@ def overview_of_all(evaluations: Sequence[ResultData], reference: str | None = N
     return overview_of([row for results, label in labelled for row in overview_rows(results, label, reference)])
 
 
-def _objective_text(row: OverviewRow, method: MethodSummary | None) -> str:
+def objective_text(row: OverviewRow, method: MethodSummary | None) -> str:
     """Return a method's mean objective, with enough decimals to tell the row's agent from its reference."""
     if method is None:
         return NO_VALUE
@@ -203,6 +214,14 @@ def _lead_over_naive(row: OverviewRow) -> str:
 
 def _legend(rows: Sequence[OverviewRow]) -> list[str]:
     """Return the sentences that say what the data is, and explain the marks."""
+    sentences = describe_rows(rows)
+    if any(text.endswith(NOT_SIGNIFICANT) for row in rows for text in (difference_text(row), _lead_over_naive(row))):
+        sentences.append(NOT_SIGNIFICANT_SENTENCE)
+    return sentences
+
+
+def describe_rows(rows: Sequence[OverviewRow]) -> list[str]:
+    """Return the sentences on the data, the references and what the intervals cover."""
     origins = {row.problem: row.results.origin or "data of unknown origin" for row in rows}
     sentences = [f"Tested on {_with_their_problems(origins)}."]
     if any(row.problem.startswith(f"{row.results.name} [") for row in rows):
@@ -213,14 +232,17 @@ def _legend(rows: Sequence[OverviewRow]) -> list[str]:
         sentences.append(f"The reference is {_with_their_problems(references)}.")
 
     if any(row.agent.verdict for row in rows):
-        sentences.append(INTERVAL_SENTENCE)
-    if any(text.endswith(NOT_SIGNIFICANT) for row in rows for text in (difference_text(row), _lead_over_naive(row))):
-        sentences.append(NOT_SIGNIFICANT_SENTENCE)
+        sentences.append(describe_coverage([row.results for row in rows]))
     return sentences
 
 
+def reference_role(rows: Sequence[OverviewRow]) -> str:
+    """Return the header for the rows' references: `heuristic` only if each of them is the method that scores 1."""
+    return "heuristic" if _are_all_against_heuristics(rows) else "reference"
+
+
 def _are_all_against_heuristics(rows: Sequence[OverviewRow]) -> bool:
-    return all(row.reference.method in row.results.rules for row in rows)
+    return all(row.reference.method == heuristic_of(row.results) for row in rows)
 
 
 def _with_their_problems(text_by_problem: Mapping[str, str]) -> str:
@@ -257,7 +279,6 @@ def remarks(evaluations: Sequence[ResultData]) -> list[str]:
     """Return how the trainings differ, the cautions on the table's rows and all warnings, each after its problem."""
     lines = []
     for label, results in zip(problem_labels(evaluations), evaluations, strict=True):
-        warnings = [f"Warning: {warning}" for warning in describe_warnings(results)]
         trainings = [*describe_lengths(results), *describe_differences(results)]
-        lines += [f"{label} | {sentence}" for sentence in (*trainings, *cautions(results), *warnings)]
+        lines += [f"{label} | {sentence}" for sentence in (*trainings, *doubts(results))]
     return lines

@@ -34,18 +34,18 @@ from allocenv.evaluation.tables.columns import (
 from allocenv.evaluation.tables.trainings import describe_differences
 from allocenv.utils.notes import Note, Weight, with_weight
 
-INTERVAL_SENTENCE = "± is the 95% confidence interval."
 NOT_SIGNIFICANT_SENTENCE = f"{NOT_SIGNIFICANT} Not significant."
 PARTIAL_GAP = "A gap with (k/n) covers only the k valid plans of n."
 BEST_KNOWN_ROUNDING = 1e-4  # of published values, as a gap
 
 
-def table_title(results: ResultData, subject: str = "") -> str:
+def table_title(results: ResultData, subject: str = "", with_objective: bool = True) -> str:
     """Return the problem, the objective and the instances in one line. A `subject` takes the place of their set."""
     label = results.objective_label
     sample = subject or f"{count_instances(results)} of {results.subject}"
     origin = f" ({results.origin})" if results.origin and not subject else ""
-    return f"{results.problem}: {label.name} {label.arrow}, on {sample}{origin}"
+    objective = f": {label.name} {label.arrow}," if with_objective else ""
+    return f"{results.problem}{objective} on {sample}{origin}"
 
 
 def origin_ending(results: ResultData) -> str:
@@ -66,7 +66,7 @@ def short_notes(results: ResultData, reference: str | None = None) -> list[str]:
 
     sentences = []
     if results.n_independent > 1 and verdicts != {None}:
-        sentences.append(INTERVAL_SENTENCE)
+        sentences.append(describe_coverage([results]))
     elif results.n_independent == 1 and not describe_recommendation(results):  # which would say the same
         sentences.append(_describe_intervals(results))
     if "undecided" in verdicts:
@@ -99,6 +99,22 @@ def legend(results: ResultData, reference: str | None = None) -> list[str]:
     if any(summary.verdict == "undecided" for summary in summarize(results, reference)):
         sentences.append(NOT_SIGNIFICANT_SENTENCE)
     return sentences
+
+
+def describe_coverage(evaluations: Sequence[ResultData]) -> str:
+    """Return a sentence on what the intervals of these evaluations cover. One training run shows no luck of seeds."""
+    n_runs = {each.n_runs(method) for each in evaluations for method, kind in each.kinds.items() if kind == kinds.YOURS}
+    has_sources = any(each.n_independent < len(each.labels) for each in evaluations)
+
+    sentence = f"± is the 95% confidence interval over the {'independent ' if has_sources else ''}instances"
+    if max(n_runs, default=0) > 1:
+        return f"{sentence} and the training seeds{', where an agent has several' if 1 in n_runs else ''}."
+    return f"{sentence}, for one training seed." if any(each.checkpoints for each in evaluations) else f"{sentence}."
+
+
+def enumeration(names: Sequence[str]) -> str:
+    """Return names as in `a, b and c`."""
+    return names[0] if len(names) == 1 else f"{', '.join(names[:-1])} and {names[-1]}"
 
 
 def interval_units(results: ResultData) -> list[str]:
@@ -152,6 +168,11 @@ def cautions(results: ResultData, details: bool = False) -> list[Note]:
     agents = [summary.method for summary in featured_methods(results) if summary.kind in AGENTS]
     notes = _result_notes(results, methods=None if details or results.is_own_data else agents)
     return [*with_weight(notes, Weight.CAUTION), *with_weight(notes, Weight.OBJECTION)]
+
+
+def doubts(results: ResultData, details: bool = False) -> list[str]:
+    """Return the lines that follow every table: the cautions, and then the warnings."""
+    return [*map(str, cautions(results, details)), *(f"Warning: {warning}" for warning in describe_warnings(results))]
 
 
 def _result_notes(results: ResultData, methods: Collection[str] | None = None) -> list[Note]:
@@ -268,11 +289,13 @@ def checkpoint_warnings(results: ResultData) -> list[str]:
         earliest = min(checkpoints, key=lambda checkpoint: checkpoint.step)
         if earliest.step == 0 and not earliest.has_init:  # the recommendation speaks of fine-tuning that did not help
             advice = (
-                " For the latest ones, evaluate RUN/checkpoints/last, with --agent for each further run."
+                " For the latest weights, evaluate RUN/checkpoints/last, with --agent for each further run."
                 if earliest.last_step > 0
                 else ""
             )
-            sentences.append(f"{method}: these are the initial weights, from before {run} trained them.{advice}")
+            n_untrained = sum(checkpoint.step == 0 for checkpoint in checkpoints)
+            seeds = f" in {n_untrained} of its {len(checkpoints)} seeds" if len(checkpoints) > 1 else ""
+            sentences.append(f"{method} plays with its initial weights{seeds}.{advice}")
     return sentences
 
 

@@ -6,7 +6,7 @@ from statistics import fmean
 from allocenv.agents.files.labels import short_key
 from allocenv.agents.files.runs import without_seed
 from allocenv.agents.files.training_summary import TrainingSummary
-from allocenv.evaluation.analysis.result_data import ResultData
+from allocenv.evaluation.analysis.result_data import COMMANDS, ResultData
 from allocenv.utils.errors import one_line
 
 SAME_LENGTH = 1.05  # trainings are rounded up to whole updates, so within this factor they count as equally long
@@ -46,8 +46,11 @@ def describe_differences(results: ResultData) -> list[str]:
     for method, own in settings.items():
         parts = [f"{short_key(key, keys)}={one_line(own[key], MAX_VALUE_LENGTH)}" for key in keys if key in own]
         parts = [part for part in parts if part not in method and not _is_agent_in_name(part, method)]
-        if parts:
-            sentences.append(f"{method} was trained with {', '.join(parts)}.")
+        settings_text = ", ".join(part for part in parts if not part.startswith("agent="))
+        clauses = [f"uses the {own['agent']} agent"] if any(part.startswith("agent=") for part in parts) else []
+        clauses += [f"was trained with {settings_text}"] if settings_text else []
+        if clauses:
+            sentences.append(f"{method} {' and '.join(clauses)}.")
     return sentences
 
 
@@ -61,20 +64,28 @@ def _settings(training: TrainingSummary) -> dict[str, str]:
     return {"agent": training.agent, **params, **changes}
 
 
+def commands_of(results: ResultData) -> list[str]:
+    """Return the commands that repeat the trainings and then the evaluation, or else those that were really run."""
+    if commands := results.details.get(COMMANDS):
+        return list(map(str, commands))
+
+    trainings = [training for by_run in results.trainings.values() for training in by_run]
+    commands = [command for training in trainings for command in training.original_commands]
+    return list(dict.fromkeys(filter(None, [*commands, results.command])))
+
+
 def reproduction_facts(trainings: Sequence[TrainingSummary]) -> dict[str, list[str]]:
     """Return all that is recorded of the trainings of one row, as lines under headings."""
     first = trainings[0]
     are_exact = all(training.are_commands_exact for training in trainings)
-    commands_heading = "to repeat it" if are_exact else "to repeat it roughly, since it was resumed with other options"
 
     facts = {
-        commands_heading: [command for training in trainings for command in training.commands],
+        "caution": ["" if are_exact else "It was resumed with other options, so the commands repeat it only roughly."],
         "config.toml": [training.config for training in trainings],
         "your code that it needs": [", ".join(first.modules)],
         "decisions": [", ".join(f"{each.decisions:,}" for each in trainings if each.decisions is not None)],
         "parameters in training": [f"{name}={value}" for name, value in first.params.items()] or ["the defaults"],
         "changed settings": [f"{key}={value}" for key, value in first.changes.items()] or ["none"],
         "trained by": [f"allocenv {training.version} {training.environment}".strip() for training in trainings],
-        "original commands": [command for training in trainings for command in training.original_commands],
     }
     return {heading: list(dict.fromkeys(filter(None, lines))) for heading, lines in facts.items() if any(lines)}

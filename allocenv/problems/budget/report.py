@@ -83,9 +83,15 @@ def excerpt(instance: Instance) -> Instance:
     return instance._replace(pool=pool, passes=min(instance.passes, EXCERPT_PASSES))
 
 
-def read_clock(problem: Budget, state: State, n_decisions: int) -> tuple[float, float]:
-    """Return the percentage of the budget that is spent, and the cost so far. Tokens are what all methods share."""
-    return min(100 * state.spent.item(0) / state.budget.item(0), 100.0), problem.cost(state, 0)
+def read_clock(problem: Budget, state: State, n_decisions: int) -> tuple[float, float] | None:
+    """Return the percentage of the budget that is spent, and the cost per unit of those tokens; None before any.
+
+    Tokens are what all methods share. At the end, the unspent ones are charged too, as they are in the objective.
+    """
+    share = min(state.spent.item(0) / state.budget.item(0), 1.0)
+    if state.update[0] >= state.n_updates[0]:
+        return 100 * share, problem.cost(state, 0)
+    return (100 * share, problem.cost(state, 0) / share) if share else None
 
 
 METRIC_LABELS = {
@@ -101,7 +107,6 @@ REPORT = Report(
     metric_labels=METRIC_LABELS,
     baselines=lambda problem: BASELINES,
     notes=notes,
-    advice_caveat="In this environment",
     excerpt=excerpt,
     table=table,
     clock=Clock("tokens, in % of the budget", read_clock),

@@ -13,6 +13,7 @@ import allocenv
 from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.evaluation import kinds
+from allocenv.evaluation.analysis.result_data import PICTURED
 from allocenv.evaluation.files.result_files import PICTURE, read_results
 from allocenv.evaluation.report.charts import CurveGroup, LearningCurve
 from allocenv.evaluation.report.html import SavedEvaluation, render_report
@@ -114,6 +115,7 @@ def random_results(problem, seed):
         fingerprints={label: f"{index:016x}" for index, label in enumerate(labels)},
         provenance={"command": f"allocenv evaluate {problem}", "machine": "2 x something", "seed": 0},
         pictures={PICTURE: "The agent on i0."},
+        details={PICTURED: {PICTURE: "two_stage"}},
         problem_description="Put <b>items</b> into bins.",
         descriptions={"random <b>": "takes <b>any</b> action", "first_fit": "takes the first place", "exact": ""},
     )
@@ -155,7 +157,7 @@ def test_the_report_contains_the_results(report):
     assert "<b>" not in html
     assert html.count("<svg") == N_CHARTS
     assert ">100k<" in html
-    assert html.count("<img alt=") == len(PROBLEMS)
+    assert html.count("<img ") == 2 * len(PROBLEMS)  # an episode, and its chart
 
 
 @pytest.mark.slow
@@ -170,9 +172,7 @@ def test_the_summary_and_the_curves_come_first_and_each_problem_shows_one_episod
     assert "decisions in training" in curves
     assert [re.findall(r'<img alt="(.*?)"', section) for section in problems] == [["The agent on i0."]] * len(PROBLEMS)
 
-    checksum = f"i1 {1:016x}"
-    assert checksum in html
-    assert checksum not in unfolded
+    assert f"{1:016x}" not in html  # hundreds of checksums would bury the commands
 
 
 def test_the_report_explains_the_kinds_that_it_shows(report):
@@ -229,7 +229,7 @@ def summary_of(tmp_path, monkeypatch):
         html = render_report([SavedEvaluation(results, tmp_path)], reference=reference)
         first_table = html.partition('<h2 id="summary">')[2].partition("</table>")[0]
         headers, *rows = map(cell_texts, re.findall(r"<tr>.*?</tr>", first_table, re.S))
-        return [dict(zip(headers, row, strict=True)) for row in rows]
+        return [dict(zip(headers[-len(row) :], row, strict=True)) for row in rows]  # a problem is named once
 
     return read_summary
 
@@ -242,12 +242,12 @@ def test_the_summary_shows_the_users_agent_beside_the_best_rule(summary_of):
     assert summary_of(results) == [
         {
             "problem": "VM rescheduling",
+            "agent": "mine",
+            "vs. heuristic": "▼ loss 33.3% ± 4.2 worse",
             "objective": "fragment rate ↓",
-            "naive": "0.5000",
+            "result": "0.4000",
             "heuristic": "0.3000",
-            "yours": "0.4000",
-            "vs. naive": "20.0% better*",  # two equal differences prove nothing
-            "vs. heuristic": "33.3% ± 4.2 worse",
+            "naive": "0.5000",
         }
     ]
 
@@ -255,10 +255,10 @@ def test_the_summary_shows_the_users_agent_beside_the_best_rule(summary_of):
 @pytest.mark.parametrize(
     ("objectives", "verdict"),
     [
-        ([0.1, 0.401], "28.4% ± 1.8 better"),
-        ([0.3, 0.601], "28.7% ± 1.8 worse"),
-        ([0.1, 0.45], "21.4% ± 90.8 better*"),
-        ([0.2, 0.5], "equal"),
+        ([0.1, 0.401], "▲ win 28.4% ± 1.8 better"),
+        ([0.3, 0.601], "▼ loss 28.7% ± 1.8 worse"),
+        ([0.1, 0.45], "= tie 69.3% worse to 112.2% better"),
+        ([0.2, 0.5], "= tie equal"),
     ],
 )
 def test_the_verdict_follows_the_interval_of_the_paired_difference(summary_of, objectives, verdict):
@@ -279,13 +279,13 @@ def test_a_method_with_a_warning_neither_wins_nor_is_the_one_to_beat(summary_of)
 
     assert row["agent"] == "mine (READS THE FUTURE)"
     assert row["reference"] == "0.3000"
-    assert "vs. reference" not in row
+    assert row["vs. reference"] == "no verdict"
 
 
 @pytest.mark.parametrize("others", [{}, {"oracle_x": [0.05]}])
 def test_an_agent_without_baselines_gets_no_verdict(summary_of, others):
     (row,) = summary_of(results_of(mine=[0.1], **others))
-    assert list(row) == ["problem", "objective", "yours"]
+    assert (row["vs. reference"], row["result"], row["reference"]) == ("no verdict", "0.1000", "–")
 
 
 def test_without_an_agent_the_summary_shows_the_best_method_beside_the_reference(summary_of):
@@ -302,7 +302,51 @@ def test_each_problem_has_a_sentence_with_its_verdict(tmp_path):
     assert "Your agent mine beats best_fit: its fragment rate is 0.2505 against 0.3500 (28.4% ± 1.8 better" in html
 
 
+def test_a_weaker_rival_is_not_called_the_heuristic(summary_of):
+    results = replace(results_of(best_fit=[0.2, 0.5], weak=[0.4, 0.7], mine=[0.1, 0.401]), rules=("best_fit", "weak"))
+
+    assert "vs. heuristic" in summary_of(results)[0]
+    assert "vs. heuristic" not in summary_of(results, reference="weak")[0]
+
+
+def test_the_report_defines_the_objective_and_leaves_blank_what_is_not_counted(tmp_path):
+    results = results_of(best_fit=[0.2, 0.5, 0.3], mine=[0.1, 0.5, 0.4])
+    rows = [replace(row, decisions=None if row.method == "best_fit" else 7) for row in results.rows]
+
+    html = render_report([SavedEvaluation(replace(results, rows=rows), tmp_path)])
+
+    assert "The fragment rate is the share of the free cores" in html
+    assert "1 / 1 / 1" in html
+    assert re.search(r'<td data-value="7">\s*7.0\s*</td>', html)
+    assert re.search(r'<td data-value="nan">\s*</td>', html)
+
+
 # In a browser
+
+MEASURE_IN_FRAME = """
+const frame = Object.assign(document.createElement("iframe"), {width: WIDTH, height: 900});
+frame.srcdoc = document.querySelector("style").outerHTML + document.querySelector("main").outerHTML;
+frame.onload = () => {
+  const page = frame.contentDocument;
+  const all = (selector) => [...page.querySelectorAll(selector)];
+  setResult({
+    overflow: page.documentElement.scrollWidth - page.documentElement.clientWidth,
+    verdictEnds: all(".overview .badge, .overview .amount").map((each) => each.getBoundingClientRect().right),
+    labelSizes: all("svg text").map((text) => parseFloat(text.style.fontSize) * text.ownerSVGElement.getScreenCTM().a),
+  });
+};
+document.body.append(frame);
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("width", [1280, 640, 390])
+def test_a_narrow_window_shows_the_verdicts_and_legible_charts(report, width):
+    page = browse(report, UNFOLD + MEASURE_IN_FRAME.replace("WIDTH", str(width))).result
+
+    assert page["overflow"] == 0
+    assert 0 < min(page["verdictEnds"]) <= max(page["verdictEnds"]) <= width
+    assert min(page["labelSizes"]) >= 8
 
 
 @pytest.mark.slow

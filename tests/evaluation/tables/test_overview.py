@@ -46,7 +46,7 @@ def test_each_agent_has_a_row_in_which_every_difference_has_a_word():
         "vm cost ↓ 4.000 2.000 1.000 75.0% better 50.0% ± 6.4 better",
         "task value ↑ 1.000 4.000 3.000 200.0% better* 25.0% ± 317.7 worse*",
         "",
-        "Tested on synthetic data. ± is the 95% confidence interval. * Not significant.",
+        "Tested on synthetic data. ± is the 95% confidence interval over the instances. * Not significant.",
     ]
 
 
@@ -84,11 +84,11 @@ def test_markdown_and_pandas_have_the_same_rows():
 
 def test_the_naive_baselines_value_gives_way_to_a_row_that_would_wrap():
     costs = {"greedy": [-1, -1], "rule": [-2, -2], "mine": [-2, -2.02], "two_stage": [-2, -2.04]}
-    results = replace(results_of("storage", **costs), objective="value per 100 rollouts", higher_is_better=True)
+    results = replace(results_of("storage", **costs), objective="value per unit of tokens", higher_is_better=True)
 
     row = lines_of(together(results))[2]
 
-    assert row == "storage value per 100 rollouts ↑ 2.000 2.010 101.0% better 0.5% ± 6.4 better* 2.020"
+    assert row == "storage value per unit of tokens ↑ 2.000 2.010 101.0% better 0.5% ± 6.4 better* 2.020"
 
 
 def test_a_problem_shows_its_parameters_only_if_it_has_several_settings():

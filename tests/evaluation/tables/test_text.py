@@ -1,6 +1,7 @@
 """The comparison table: ranks, gaps, paired differences, footnotes and invalid methods."""
 
 import itertools
+import re
 from dataclasses import replace
 
 import numpy as np
@@ -282,7 +283,7 @@ def test_equal_methods_rarely_get_a_verdict(n_instances, n_seeds, n_runs):
             CheckpointInfo(True, 0, 4000, 4000),
             "mine (UNTRAINED)",
             "the best checkpoint of mine (after 0 decisions)",
-            ["the initial weights"],
+            ["its initial weights"],
         ),
         (
             CheckpointInfo(True, 8, 8, 8, edited_code=("my:Net",)),
@@ -296,7 +297,11 @@ def test_a_note_names_an_agents_checkpoint(checkpoint, name, note, warnings):
     results = replace(SCORED, checkpoints={"mine": (replace(checkpoint, unit=StepUnit(DECISIONS, 0.5)),)})
 
     assert f"The table shows {note}." in markdown_table(results)
-    assert f"\n{name} & " in latex_table(results)
+    plain_name = re.sub(r"at [\d,]+ of [\d,]+ decisions(, )?", "", name).removesuffix(
+        " ()"
+    )  # a note has the checkpoint
+    assert f"\n{plain_name} & " in latex_table(results)
+    assert ("mine: at" in latex_table(results)) == (plain_name != name)
     assert f"| {name} | yours | 1.12" in markdown_table(results)
     assert words_of(results).count("Warning: mine") == len(warnings)
     assert all(warning in words_of(results) for warning in warnings)
@@ -310,7 +315,7 @@ def test_a_column_that_is_the_same_in_every_row_is_left_out():
     results = replace(results_of(*rows), columns=(Column("same", "same"), Column("own", "own")))
 
     assert markdown_table(results).startswith("| method | kind | objective | vs. a | time (s) | own |")
-    assert "method own" in details_of(results)
+    assert "method same own" in details_of(results)  # the details have all metrics
     assert "own" not in words_of(results)
 
 
@@ -412,7 +417,7 @@ def test_the_terminal_has_only_the_legend_and_the_setting():
     details = {"reused": ["greedy"]}
     results = replace(SCORED, notes=notes, details=details, checkpoints={"mine": (CheckpointInfo(True, 9, 9, 9),)})
 
-    assert str(results).endswith("\n\n± is the 95% confidence interval. * Not significant. Read this.")
+    assert str(results).endswith("over the instances, for one training seed. * Not significant.\nRead this.")
     assert all(note in details_of(results) for note in ("Score: 0 is greedy", "Read this.", "A detail."))
     assert all(note in markdown_table(results) for note in ("Read this.", "A detail.", "are reused", "checkpoint"))
 

@@ -1,0 +1,165 @@
+"""The figure of `compare --by`: each metric against the parameter, beside its difference to the reference method.
+
+The means of two methods overlap wherever the instances differ much. Only the paired difference shows who is ahead.
+"""
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
+
+from allocenv.core.reporting.charts import DARK
+from allocenv.core.reporting.differences import in_percent
+from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.core.reporting.statistics import Interval
+from allocenv.evaluation.analysis.metrics import OBJECTIVE, measure
+from allocenv.evaluation.analysis.series import Series
+from allocenv.evaluation.analysis.summary import heuristic_of, shown_summaries, summarize
+from allocenv.evaluation.report.charts import (
+    Styles,
+    add_axes,
+    assign_styles,
+    new_chart,
+    report_style,
+    to_svg,
+    with_roles,
+)
+from allocenv.evaluation.tables.grid import metric_title, reference_in
+from allocenv.utils.display.escaping import chart_text, spreadsheet_csv
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+CSV_HEADER = "parameter,value,metric,method,mean,low,high,reference,percent,percent_low,percent_high"
+
+PANEL_INCHES = (3.5, 2.6)  # two fill the width of a paper
+LEGEND_ROW_INCHES = 0.22
+LEGEND_COLUMNS = 4
+LOG_SCALE_RATIO = 8  # values that span this factor get a logarithmic axis
+SPREAD = 0.04  # the share of the axis over which the methods at one value are spread, so that their bars show
+
+_MISSING = Interval(math.nan, math.nan, math.nan)
+
+Lines = Mapping[str, Sequence[Interval]]  # each method's point at each value of the parameter
+
+
+def series_figure(series: Series, metrics: Sequence[str], reference: str | None) -> "Figure":
+    """Return a figure for a paper, with a row of two charts for each metric. The bars are 95% confidence intervals."""
+    from matplotlib.figure import Figure
+
+    width, height = PANEL_INCHES
+    legend_height = LEGEND_ROW_INCHES * math.ceil(len(series.methods) / LEGEND_COLUMNS)
+    with report_style("series"):
+        figure = Figure(figsize=(2 * width, len(metrics) * height + legend_height))
+        figure.set_layout_engine("constrained", hspace=0.08, wspace=0.08)
+        for number, (label, lines, is_difference) in enumerate(_panels(series, metrics, reference), start=1):
+            _draw(add_axes(figure, len(metrics), 2, number), series, label, lines, is_difference)
+        _add_legend(figure, LEGEND_COLUMNS)
+    return figure
+
+
+def plot_series(series: Series, metrics: Sequence[str], reference: str | None) -> list[str]:
+    """Return each chart of `series_figure` as an SVG of its own."""
+    svgs: list[str] = []
+    for label, lines, is_difference in _panels(series, metrics, reference):
+        with new_chart(f"series {len(svgs)}") as (figure, axes):
+            _draw(axes, series, label, lines, is_difference)
+            _add_legend(figure, n_columns=2)
+            svgs.append(to_svg(figure))
+    return svgs
+
+
+def series_csv(series: Series, metrics: Sequence[str], reference: str | None) -> str:
+    """Return a line for each point of the figure. The objective and its differences have their natural sign."""
+    references = [reference_in(results, reference) for results in series.evaluations.values()]
+
+    lines: list[Sequence[object]] = [CSV_HEADER.split(",")]
+    for metric in metrics:
+        means, percentages = _lines(series, metric, reference)
+        for method in series.methods:
+            for value, mean, other, percent in zip(
+                series.evaluations, means[method], references, percentages[method], strict=True
+            ):
+                if not math.isnan(mean.mean):
+                    lines.append([series.parameter, value, metric, method, *_cells(mean), other, *_cells(percent)])
+    return spreadsheet_csv(lines)
+
+
+def _cells(interval: Interval) -> list[float | None]:
+    return [number if math.isfinite(number) else None for number in interval]
+
+
+def _panels(series: Series, metrics: Sequence[str], reference: str | None) -> Iterator[tuple[str, Lines, bool]]:
+    """Yield the label and the lines of each chart, and whether these are differences."""
+    evaluations = list(series.evaluations.values())
+    references = [reference_in(results, reference) for results in evaluations]
+    are_heuristics = references == [heuristic_of(results.final()) for results in evaluations]
+    name = references[0] if len(set(references)) == 1 else "the best heuristic" if are_heuristics else "the reference"
+
+    for metric in metrics:
+        means, percentages = _lines(series, metric, reference)
+        arrow = f" {evaluations[0].objective_label.arrow}" if metric == OBJECTIVE else ""
+        yield metric_title(evaluations[0], metric), means, False
+        yield f"% difference to {name}{arrow}", percentages, True
+
+
+def _lines(series: Series, metric: str, reference: str | None) -> tuple[Lines, Lines]:
+    """Return the means, and the differences in per cent. A method that is not ranked has no point."""
+    means = {method: [_MISSING] * len(series.evaluations) for method in series.methods}
+    percentages = {method: list(points) for method, points in means.items()}
+
+    for index, results in enumerate(series.evaluations.values()):
+        label = results.objective_label if metric == OBJECTIVE else ObjectiveLabel()
+        for summary in shown_summaries(results):
+            result = measure(results, summary.method, metric, reference_in(results, reference))
+            if result is None or not summary.valid:
+                continue
+
+            mean, *ends = map(label.natural, result.value)
+            means[summary.method][index] = Interval(mean, *sorted(ends))
+            if result.difference is not None:
+                percent = in_percent(result.difference, result.reference_value, label)
+                percentages[summary.method][index] = percent or _MISSING
+    return means, percentages
+
+
+def _draw(axes: "Axes", series: Series, label: str, lines: Lines, is_difference: bool) -> None:
+    # A logarithmic axis is drawn as a linear one of the logarithms, since it has a tick at each value anyway.
+    numbers = series.numbers
+    positions = np.array(numbers or range(len(series.evaluations)), np.float64)
+    if numbers and 0 < LOG_SCALE_RATIO * positions[0] <= positions[-1]:
+        positions = np.log(positions)
+        axes.set_xlabel(f"{chart_text(series.parameter)} (logarithmic)")
+    else:
+        axes.set_xlabel(chart_text(series.parameter))
+
+    styles = _styles(series)
+    offsets = SPREAD * np.ptp(positions) * ((np.arange(len(lines)) + 0.5) / len(lines) - 0.5)
+    for (method, points), offset in zip(lines.items(), offsets, strict=True):
+        means = [point.mean for point in points]
+        margins = [point.margin if math.isfinite(point.margin) else math.nan for point in points]
+        style = styles[method] | {"elinewidth": 1.0, "capsize": 2, "linestyle": "-" if numbers else "none"}
+        axes.errorbar(positions + offset, means, margins, label=chart_text(method), **style)
+
+    if is_difference:
+        axes.axhline(0, color=DARK, linewidth=0.8, zorder=1)
+    axes.set_xticks(positions, [chart_text(value) for value in series.evaluations])
+    axes.set_ylabel(chart_text(label))
+
+
+def _styles(series: Series) -> Styles:
+    """Return the styles of the methods. The best heuristic has its usual one only if it is the same at all values."""
+    evaluations = [results.final() for results in series.evaluations.values()]
+    summaries = {summary.method: summary for results in evaluations for summary in summarize(results)}
+    heuristics = {heuristic_of(results) for results in evaluations}
+
+    styles = assign_styles([], [[summaries[method] for method in series.methods]])
+    return with_roles(styles, heuristics.pop() if len(heuristics) == 1 else None, evaluations[0].naive)
+
+
+def _add_legend(figure: "Figure", n_columns: int) -> None:
+    bars: list[Any] = figure.axes[0].containers  # all of them, whereas matplotlib would skip names such as `_mine`
+    labels = [str(each.get_label()) for each in bars]
+    figure.legend(bars, labels, loc="outside lower center", ncols=n_columns, frameon=False, fontsize=8)

@@ -1,0 +1,86 @@
+"""The commands that repeat an evaluation: they train each agent into a new folder, and then evaluate those folders."""
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from allocenv.agents.acting.agent import Agent
+from allocenv.agents.config.commands import program_words
+from allocenv.agents.config.overrides import format_assignments
+from allocenv.agents.files.runs import CONFIG_FILE, without_seed
+from allocenv.agents.files.training_summary import TrainingSummary
+from allocenv.evaluation.inputs.subjects import Subject
+from allocenv.utils.code.provenance import without_temporary_folders
+from allocenv.utils.display.shell import command_line
+from allocenv.utils.hashing import checksum
+
+FOLDER = Path("repeated")
+HASH_DIGITS = 6
+
+_NOT_IN_FOLDER_NAME = re.compile(r"[^\w.-]+")
+
+
+def evaluate_command(
+    subject: Subject, groups: Mapping[str, Sequence[Agent]], params: Mapping[str, Any], options: Mapping[str, Any]
+) -> str:
+    """Return the command that evaluates the repeated trainings; empty if something exists only in Python or as a file.
+
+    Args:
+        subject: the problem, and the runs that were named in its place.
+        groups: all agents by the name of their row.
+        params: the parameters that the user has set.
+        options: the values of the command's options by name. Those that are None or False are left out.
+    """
+    agents = {row: runs for row, runs in groups.items() if not runs[0].is_initial}
+    are_runs = all(agent.checkpoint and agent.checkpoint.is_best for runs in agents.values() for agent in runs)
+    are_words = _is_plain([*params.values(), *options.values()]) and None not in params.values()
+    if not (are_runs and are_words and isinstance(subject.problem, str)) or isinstance(
+        options["instances"], list | tuple
+    ):
+        return ""
+
+    named_rows = [row for row, runs in agents.items() if any(runs[0] is run for run in subject.runs.values())]
+    words: list[str | Path] = [_folder(agents[row]) for row in named_rows] or [subject.problem_name]
+    for row in (row for row in agents if row not in named_rows):
+        words += ["--agent", f"{row}={_folder(agents[row]).as_posix()}"]
+
+    for name, value in options.items():
+        if value is not None and value is not False:
+            text = (
+                ",".join(value) if isinstance(value, list | tuple) else value if isinstance(value, Path) else str(value)
+            )
+            words += [f"--{name.replace('_', '-')}", *([] if value is True else [text])]
+
+    given = {name: os.fspath(value) if isinstance(value, Path) else value for name, value in params.items()}
+    words += [word for assignment in format_assignments(given) for word in ("--set", assignment)]
+    return without_temporary_folders(command_line(*program_words(), "evaluate", *words))
+
+
+def train_commands(
+    groups: Mapping[str, Sequence[Agent]], trainings: Mapping[str, Sequence[TrainingSummary]]
+) -> list[str]:
+    """Return the commands that train each row's runs into the folder that `evaluate_command` names."""
+    commands = []
+    for row, by_run in trainings.items():
+        out = command_line("--out", _folder(groups[row]))
+        for agent, training in zip(groups[row], by_run, strict=True):
+            assert agent.training_record is not None
+            seed = f" --seed {agent.training_record.config.seed}"  # the seeds of a row share one config file
+            commands += [f"{each}{seed if CONFIG_FILE in each.split() else ''} {out}" for each in training.commands]
+    return commands
+
+
+def _folder(runs: Sequence[Agent]) -> Path:
+    """Return a folder that only these runs have, even among those of other evaluations."""
+    configs = [run.training_record.config for run in runs if run.training_record]
+    name = _NOT_IN_FOLDER_NAME.sub("_", without_seed(configs[0].name))
+    digits = checksum(repr([(config.recipe, config.seed) for config in configs]))[:HASH_DIGITS]
+    return FOLDER / f"{name}-{digits}"
+
+
+def _is_plain(value: object) -> bool:
+    if isinstance(value, list | tuple):
+        return all(map(_is_plain, value))
+    return value is None or isinstance(value, str | int | float | Path)

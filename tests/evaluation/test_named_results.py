@@ -1,0 +1,127 @@
+"""A verdict, a picture and a command are about the runs that they name. All of this is tested on real runs."""
+
+import html
+import re
+import shlex
+import shutil
+from pathlib import Path
+
+import pytest
+
+import allocenv
+from allocenv.agents.files.runs import find_runs
+from allocenv.evaluation.files.result_files import read_results
+from tests.support.shop import BRIEFLY, SHOP, Shop, train
+from tests.support.training import train_briefly
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("cli")]
+
+
+def run_names():
+    return sorted(run.name for run in find_runs(Path("runs")))
+
+
+def saved_evaluations():
+    return sorted(file.parent for file in Path("runs").glob("*/~evaluations/*/results.json"))
+
+
+def test_no_run_is_credited_with_the_mean_of_its_seeds():
+    advice = [line for line in repr(train(seeds=3)).splitlines() if re.search(r"% (better|worse)\b[^*]*\.$", line)][-1]
+
+    assert "3 seeds" in advice
+    assert not re.search(r"-seed\d(: it)? is \d", advice)
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "expected"),
+    [
+        ({}, {"seeds": 2}, ["ours", "ours-seed1"]),
+        ({"seeds": 2}, {}, ["ours-seed0", "ours-seed1"]),
+        ({}, {"seed": 0}, ["ours"]),
+        ({}, {"seed": 1}, ["ours", "ours-seed1"]),
+    ],
+)
+def test_a_named_run_gets_only_the_missing_seeds(first, second, expected):
+    train(overrides={"name": "ours"}, **first)
+    train(overrides={"name": "ours"}, **second)
+
+    assert run_names() == expected
+    assert list(allocenv.evaluate("runs", limit=2).checkpoints) == ["ours"]
+
+
+def test_more_seeds_for_the_folder_of_a_named_run():
+    run = train(overrides={"name": "ours"})
+    allocenv.train(Path(run), seeds=2, progress=False)
+
+    assert run_names() == ["ours", "ours-seed1"]
+
+
+def test_a_namesake_with_other_settings_is_left_alone():
+    train(overrides={"name": "ours"})
+    train(overrides={"name": "ours", "train.n_eval_episodes": 3}, seeds=1, resume=False)
+
+    assert run_names() == ["ours", "ours-seed0"]
+
+
+def test_the_evaluation_that_ends_train_is_saved_and_not_repeated(succeeds, monkeypatch):
+    assert "Next: allocenv compare runs" in succeeds("train", f"{SHOP}/cma_es", *BRIEFLY)
+    (folder,) = saved_evaluations()
+    saved = read_results(folder)
+
+    monkeypatch.setattr("allocenv.evaluation.running.run._complete_rows", lambda *_: pytest.fail("it plays again"))
+    results = allocenv.evaluate("runs", save=True)
+    succeeds("evaluate", "runs", "--no-progress")
+    succeeds("train", f"{SHOP}/cma_es", *BRIEFLY)
+
+    assert saved_evaluations() == [folder]
+    assert results.rows == saved.rows
+    assert results.final_state("cheapest", results.labels[0]).cost == results.rows_of("cheapest")[0].objective
+
+
+@pytest.mark.parametrize("change", ["limit", "hidden data", "plans"])
+def test_it_is_repeated_after_a_change(monkeypatch, change):
+    (folder,) = (results.folder for results in train().evaluations.values())
+    if change == "hidden data":  # no hash of code or instances covers it
+        monkeypatch.setattr(Shop, "tax", 3.0)
+    if change == "plans":
+        (folder / "plans.npz").write_text("damaged")
+
+    results = allocenv.evaluate("runs", save=True, limit=3 if change == "limit" else None)
+
+    assert results.folder != folder
+
+
+def report_of(*arguments, **options):
+    allocenv.compare(*arguments, html="report.html", **options)
+    return html.unescape(Path("report.html").read_text("utf-8"))
+
+
+def test_each_agent_has_its_verdict_and_its_own_picture(succeeds):
+    train_briefly({"name": "first"})
+    second = train_briefly({"name": "second", "train.learning_rate": 0.01})
+    succeeds("evaluate", "runs", "--limit", 3, "--against", "greedy,look_ahead")
+
+    for page, agents in [
+        (report_of("runs"), {"first", "second"}),
+        (report_of("runs", show=["second", "heuristic"]), {"second"}),
+        (report_of(second), {"second"}),  # its evaluation lies two folders above
+    ]:
+        assert set(re.findall(r"Your agent (\w+) (?:beats|ties with|loses to)", page)) == agents
+        assert set(re.findall(r"episode of (\w+), on [^<]*? for \1 \(your agent\)", page)) == agents
+
+
+@pytest.mark.parametrize("subject", [["elsewhere"], ["vm", "--agent", "my one=elsewhere", "--set", "n_pms=4"]])
+def test_the_commands_of_the_report_repeat_the_result(succeeds, subject):
+    train_briefly(seeds=2, out="elsewhere")
+    options = ("--limit", 3, "--against", "greedy,look_ahead", "--set", "max_moves=2")
+    table = succeeds("evaluate", *subject, *options, "--out", "tested").partition("Charts and details")[0]
+    commands = re.findall(r"<code>(allocenv (?:train|evaluate) .*?)</code>", report_of("tested"))
+    shutil.rmtree("elsewhere")
+
+    *_, repeated = [succeeds(*shlex.split(command)[1:]) for command in commands]
+
+    def figures(text):
+        return re.findall(r"\d\.\d+", text.partition("Charts and details")[0])
+
+    assert len(commands) == 3
+    assert figures(repeated) == figures(table)
