@@ -94,7 +94,7 @@ demo-commands: $(LIBRARY_MARK)
 	$(BIN)/allocenv evaluate $(DEMO_RUNS) >/dev/null
 	$(BIN)/allocenv compare $(DEMO_RUNS) --html out/demo/report.html
 	@echo 'For the learning curves, run `$(BIN)/tensorboard --logdir $(DEMO_RUNS)` and open'
-	@echo 'http://localhost:6006/?smoothing=0&runColorGroup=regex%3A%5E%28.%2A%3F%29%28%3F%3A-seed%5Cd%2B%29%3F%24'
+	@echo 'http://localhost:6006/?runColorGroup=regex:~.*/(best%7Cnaive%7C)%7C(%5B%5E/%5D*?)(?:-seed%5Cd%2B)?%24&smoothing=0'
 
 # The tests of the commands reach these too. Their own tests compile many more kernels, and run if ARGS covers them.
 DETAILS := $(addprefix tools/,vm storage missions) $(addprefix problems/,vm/readers vm/solvers storage/readers task/solvers budget/solvers)

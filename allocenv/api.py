@@ -291,7 +291,7 @@ def evaluate(
         samples: gives the row `NAME_sampled` with this many episodes, in place of a time limit. The first is greedy.
         beam_width: gives the row `NAME_beam` with this width, in place of a time limit.
         save: whether the results of runs go into `~evaluations` in their problem's folder, if there is no `out`.
-            An evaluation that `train` has saved there is then read instead, if nothing has changed since.
+            The rows that `train` has saved there are then reused, if nothing has changed since.
         show: whether to print the table, even if its files cannot be written.
         details: whether to print it with the scores, the times, the problem's own columns and all notes.
         progress: whether to show a progress bar.
@@ -385,7 +385,7 @@ def evaluate(
         folders = folders_in(jobs, _expanded(out))
     elif save:
         folders = [
-            closing_folder(subject, job, reference) or folder_beside_runs(subject, job)
+            closing_folder(job, reference, subject.evaluations_folder) or folder_beside_runs(subject, job)
             for subject, job in zip(subjects, jobs, strict=True)
         ]
     return run_jobs(jobs, engine_options, reference, folders, show or details, details)

@@ -63,7 +63,7 @@ def run_trainings(
             _clear_folders(trainings)
         for training in trainings:
             claim_shared_folder(training.config, training.rivals.baselines_folder)
-        print_lines(report_console(stderr=True, quiet=not trainings[0].progress), [_curves_hint(trainings)])
+        print_lines(report_console(stderr=True, quiet=not trainings[0].progress), _curves_hint(trainings))
 
         if division.pool is None:
             endings = _train_in_turn(trainings, division.shares, stop_requested)
@@ -121,9 +121,12 @@ def _validate_use_for_ray(trainings: Sequence[Training]) -> None:
             raise ArgumentError(f"`engine='ray'`: {training.name} would run in this process alone. {advice}.")
 
 
-def _curves_hint(trainings: Sequence[Training]) -> str:
+def _curves_hint(trainings: Sequence[Training]) -> list[str]:
     folder = common_folder({training.rivals.problem_folder for training in trainings})
-    return f"To watch the curves at {TENSORBOARD_URL} run: tensorboard --logdir {command_line(folder)}"
+    return [
+        f"To watch the curves, run: tensorboard --logdir {command_line(folder)}",
+        f"This address gives each method one colour: {TENSORBOARD_URL}",
+    ]
 
 
 def _clear_folders(trainings: Sequence[Training]) -> None:

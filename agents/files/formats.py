@@ -1,10 +1,11 @@
 """The formats of the files that training and exporting store. `docs/how_to/upgrade.md` has the promise they keep."""
 
+from allocenv.problems.objectives import with_present_objective
 from allocenv.utils.migrations import Format
 
 CHECKPOINT = Format(oldest=3)
 MANIFEST = Format()
-RUN_RESULTS = Format()
+RUN_RESULTS = Format(migrations=[with_present_objective])
 MODEL_CARD = Format()
 SEARCH = Format()
 

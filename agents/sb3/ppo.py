@@ -112,6 +112,8 @@ class PPOUpdate(OnPolicyAlgorithm):
         entropy_loss = self.entropy_loss(batch)
 
         self._terms = {"policy_gradient_loss": policy_loss, "value_loss": value_loss, "entropy_loss": entropy_loss}
+        if isinstance(batch.observations, dict) and ITEM_RETURNS in batch.observations:  # SB3's name keeps its meaning
+            self._terms |= {"value_loss": mse_loss(batch.returns, batch.values), "relative_value_loss": value_loss}
         return policy_loss + self.ent_coef * entropy_loss + self.vf_coef * value_loss
 
     def policy_loss(self, batch: Minibatch) -> Tensor:

@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
 from pathlib import Path
 
+from allocenv.core.reporting.statistics import one_per_source
 from allocenv.evaluation.suite.anchors import (
     ANCHORS_ARRAYS,
     ANCHORS_FILE,
@@ -40,7 +41,7 @@ def measure(task: Task, track: str, roles: Sequence[str], is_new_version: bool =
         naive = baseline_objectives(parts, task.naive)
         rule = baseline_objectives(parts, task.rule_on(track))
         higher_is_better = bool(parts[0].problem.maximises)
-        anchors = replace(Anchors.of(naive, rule), higher_is_better=higher_is_better, sources=_sources(parts))
+        anchors = replace(Anchors.of(naive, rule, _sources(parts)), higher_is_better=higher_is_better)
     elif is_new_version:
         anchors = replace(anchors, probes=probe_objectives(task, parts))
     else:
@@ -48,7 +49,9 @@ def measure(task: Task, track: str, roles: Sequence[str], is_new_version: bool =
 
     methods = dict(zip(ROLES, (task.handwritten or task.rule, task.search, task.oracle), strict=True))
     scores = {
-        role: anchors.score(float(baseline_objectives(parts, method, SEARCH_SECONDS).mean()))
+        role: anchors.score(
+            float(one_per_source(baseline_objectives(parts, method, SEARCH_SECONDS), anchors.sources).mean())
+        )
         for role, method in methods.items()
         if role in roles and method is not None
     }

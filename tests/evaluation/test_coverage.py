@@ -50,7 +50,7 @@ def test_intervals_keep_their_level_with_sources_of_unequal_size(sizes):
     hits = []
     for _ in range(1_500):
         rule = 100 + noise()
-        results = results_of({"naive": rule + 50, "rule": rule, "mine": rule - 5 + noise()}, sizes)
+        results = results_of({"naive": rule + 50 + 0.1 * noise(), "rule": rule, "mine": rule - 5 + noise()}, sizes)
         mine = next(summary for summary in summarize(results) if summary.method == "mine")
         watts = measure(results, "mine", "watts", "rule")
         estimates = [(mine.objective, 95), (mine.difference, -5), (mine.score, 1.1), (watts.difference, -10)]

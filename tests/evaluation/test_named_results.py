@@ -89,6 +89,19 @@ def test_it_is_repeated_after_a_change(monkeypatch, change):
     results = allocenv.evaluate("runs", save=True, limit=3 if change == "limit" else None)
 
     assert results.folder != folder
+    assert results.details["reused"] == []
+
+
+def test_a_table_of_several_trainings_plays_only_what_is_new():
+    train()
+    train(overrides={"train.n_eval_episodes": 3})
+
+    results = allocenv.evaluate("runs", {"first": lambda obs: obs["action_mask"].argmax()}, save=True)
+    afresh = allocenv.evaluate("runs")
+
+    assert set(results.methods) - set(results.details["reused"]) == {"first"}
+    for method in afresh.methods:
+        assert [row.objective for row in results.rows_of(method)] == [row.objective for row in afresh.rows_of(method)]
 
 
 def report_of(*arguments, **options):

@@ -1,15 +1,16 @@
-"""The evaluation that ends `train`. It is saved beside the runs, and read again in place of an equal one.
+"""The evaluation that ends `train`. It is saved beside the runs, and a later `evaluate` does not play its rows again.
 
-Equal means the same machine, folders, weights, methods, instances and code. We cannot know what else a user's code
-reads, so every method also plays the first instance again.
+A row is reused only on the same machine, for the same folders, weights, instances and code. We cannot know what else
+a user's code reads, so its method also has to repeat its result on the first instance.
 """
 
 import math
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
+from allocenv.core.reporting.rows import Row, methods_of
 from allocenv.evaluation.files.result_files import FILE, read_results, rewrite_document, with_plans
-from allocenv.evaluation.inputs.subjects import Subject
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.running.job import EvaluationJob
 from allocenv.evaluation.running.runner import run_methods
@@ -19,28 +20,30 @@ from allocenv.utils.code.source_files import file_fingerprint
 from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import fingerprint
 
-JOB_KEY = "job"  # in `details`: the `job_key` of an evaluation beside its runs
+ROW_KEYS = "row_keys"  # in `details`: the `row_keys` of an evaluation beside its runs
 ENDS_TRAINING = "ends_training"  # in `details`: whether `train` has made it
 
 TOLERANCE = 1e-6  # relative; a network rounds differently in a batch
 
 
-def job_key(job: EvaluationJob, reference: str | None) -> str | None:
-    """Return a hash of all that we know an evaluation of runs to depend on; None if its code or an agent is unknown."""
-    checkpoints = [agent.checkpoint for runs in job.agents.values() for agent in runs]
-    if not checkpoints or not all(info and not info.edited_code for info in checkpoints):
-        return None
+def row_keys(job: EvaluationJob) -> dict[str, str]:
+    """Return a hash of all that we know a method's rows to depend on, for the baselines and for unedited runs."""
+    setting = job.setting
+    spec = spec_of(setting.problem)
+    own_methods = [] if built_in(type(setting.problem)) else [*spec.rules.values(), *filter(None, [spec.solvers])]
+    own_code = list(map(file_fingerprint, own_methods))
+    if None in own_code:  # as in a notebook
+        return {}
 
-    problem = job.setting.problem
-    own_methods = [] if built_in(type(problem)) else [*spec_of(problem).rules.values(), spec_of(problem).solvers]
-    runs = [
-        (info.place, info.identity, info.last_step, info.total_steps, dict(info.code)) for info in checkpoints if info
-    ]
-    methods = [(name, method.kind, method.limit) for name, method in job.methods.items()]
-    instances = [(label, fingerprint(instance)) for label, instance in job.setting.instances]
-    options = (job.name, job.shown_params, job.seed, job.seeds, dict(job.searches), reference)
-    code = (code_fingerprint(), machine(), list(map(file_fingerprint, own_methods)))
-    return fingerprint(repr((runs, methods, instances, options, code)))
+    instances = [(label, fingerprint(instance)) for label, instance in setting.instances]
+    shared = (job.name, job.shown_params, job.seed, job.seeds, instances, code_fingerprint(), own_code, machine())
+
+    identities: dict[str, object] = {name: (name, each.limit) for name, each in job.methods.items() if each.is_baseline}
+    for name, runs in job.agents.items():
+        infos = [run.checkpoint for run in runs if run.checkpoint and not run.checkpoint.edited_code]
+        if len(infos) == len(runs):
+            identities[name] = [(info.place, info.identity, info.last_step, dict(info.code)) for info in infos]
+    return {name: fingerprint(repr((shared, identity))) for name, identity in identities.items()}
 
 
 def mark_as_closing(results: Results) -> None:
@@ -50,39 +53,61 @@ def mark_as_closing(results: Results) -> None:
         rewrite_document(replace(saved, details={**saved.details, ENDS_TRAINING: True}), results.folder)
 
 
-def closing_folder(subject: Subject, job: EvaluationJob, reference: str | None) -> Path | None:
-    """Return the folder in which `train` has saved the results of this very job; None if there is none."""
-    parent = subject.evaluations_folder
-    key = job_key(job, reference) if parent is not None and parent.is_dir() else None
-    if parent is None or key is None:
+def closing_folder(job: EvaluationJob, reference: str | None, parent: Path | None) -> Path | None:
+    """Return the folder in `parent` where `train` has saved this very evaluation; None if there is none."""
+    if parent is None or not parent.is_dir():
         return None
 
-    for file in sorted(parent.glob(f"*/{FILE}"), reverse=True):
-        if file.is_file() and key.encode() in file.read_bytes():  # far faster than reading each one's rows
-            results = read_closing(file.parent, key)
-            if results is not None and _still_holds(results, job):
-                return file.parent
+    keys = row_keys(job)
+    for results in _closing_evaluations(job, keys, parent):
+        is_same = results.details[ROW_KEYS] == keys and results.details.get("reference") == reference
+        if is_same and set(results.methods) == set(job.methods) == set(methods_of(_reusable(results, job, keys))):
+            return results.folder
     return None
 
 
-def read_closing(folder: Path, key: str) -> Results | None:
-    """Return the results and plans that `train` has saved in a folder for the job with this key, if they are intact."""
+def closing_rows(job: EvaluationJob, keys: Mapping[str, str], parent: Path) -> list[Row]:
+    """Return those of a job's rows that `train` has saved in any folder in `parent`, given the job's `row_keys`."""
+    rows: list[Row] = []
+    for results in _closing_evaluations(job, keys, parent):
+        known = methods_of(rows)
+        rows += _reusable(results, job, {name: key for name, key in keys.items() if name not in known})
+    return rows
+
+
+def read_closing(folder: Path) -> Results | None:
+    """Return the results and the plans in a folder; None unless `train` has saved them, and they are intact."""
     try:
         results = read_results(folder)
-        is_closing = results.details.get(ENDS_TRAINING) and results.details.get(JOB_KEY) == key
+        is_closing = results.details.get(ENDS_TRAINING) and isinstance(results.details.get(ROW_KEYS), dict)
         return replace(with_plans(results, folder), folder=folder) if is_closing else None
     except UserError:
         return None
 
 
-def _still_holds(results: Results, job: EvaluationJob) -> bool:
-    """Return whether all plans were legal, and each method still reaches its saved objective on the first instance."""
-    if not all(row.legal for row in results.rows):  # the saved rows have no tracebacks
-        return False
+def _closing_evaluations(job: EvaluationJob, keys: Mapping[str, str], parent: Path) -> Iterator[Results]:
+    """Yield those that have one of the job's runs. That run vouches for the code of the problem."""
+    run_keys = [key.encode() for name, key in keys.items() if name in job.agents]
+    for file in sorted(parent.glob(f"*/{FILE}"), reverse=True):
+        content = file.read_bytes() if file.is_file() else b""  # searching it is far faster than reading its rows
+        if any(key in content for key in run_keys) and (results := read_closing(file.parent)):
+            yield results
 
-    saved = {(row.method, row.run, row.instance, row.seed): row for row in results.final().rows}
-    for row in run_methods(job.setting.problem, job.setting.instances[:1], job.methods, job.seed):
-        other = saved[row.method, row.run, row.instance, row.seed]
-        if not math.isclose(row.objective, other.objective, rel_tol=TOLERANCE):
-            return False
-    return True
+
+def _reusable(results: Results, job: EvaluationJob, keys: Mapping[str, str]) -> list[Row]:
+    """Return the saved rows of the methods with these keys, under the job's names; none if any result has changed."""
+    saved_names = {key: name for name, key in results.details[ROW_KEYS].items()}
+
+    rows = []
+    for name, key in keys.items():
+        saved = results.rows_of(saved_names[key]) if key in saved_names else ()
+        if all(row.legal for row in saved):  # the file has no tracebacks
+            rows += [replace(row, method=name) for row in saved]
+
+    objectives = {(row.method, row.limit, row.run, row.instance, row.seed): row.objective for row in rows}
+    methods = {name: job.methods[name] for name in methods_of(rows)}
+    for row in run_methods(job.setting.problem, job.setting.instances[:1], methods, job.seed):
+        saved_objective = objectives[row.method, row.limit, row.run, row.instance, row.seed]
+        if not math.isclose(row.objective, saved_objective, rel_tol=TOLERANCE):
+            return []
+    return rows

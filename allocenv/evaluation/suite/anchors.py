@@ -63,10 +63,10 @@ class Anchors:
     probes: Array = field(default_factory=lambda: np.empty(0))
 
     @classmethod
-    def of(cls, naive_objectives: Array, rule_objectives: Array) -> "Anchors":
-        """Return the anchors, given the two methods' objectives on each instance."""
-        means = float(naive_objectives.mean()), float(rule_objectives.mean())
-        return cls(*means, naive_objectives, rule_objectives)
+    def of(cls, naive_objectives: Array, rule_objectives: Array, sources: tuple[str, ...] = ()) -> "Anchors":
+        """Return the anchors, given the two methods' objectives on each instance. Each source counts once."""
+        naive, rule = (float(one_per_source(each, sources).mean()) for each in (naive_objectives, rule_objectives))
+        return cls(naive, rule, naive_objectives, rule_objectives, sources=sources)
 
     def converted(self) -> "Anchors":
         """Return the anchors with their objectives changed from costs to the natural sign, or back."""
@@ -83,9 +83,7 @@ class Anchors:
     @property
     def standard_errors(self) -> float:
         """The distance between the two anchors, in standard errors of their paired difference. A source counts once."""
-        gaps = self.naive_objectives - self.rule_objectives
-        if self.sources:
-            gaps = one_per_source(gaps, self.sources)
+        gaps = one_per_source(self.naive_objectives - self.rule_objectives, self.sources)
         return float(gaps.mean() / gaps.std(ddof=1) * np.sqrt(len(gaps)))
 
     def expected_probes(self, n_parts: int) -> Array:
@@ -109,14 +107,11 @@ class Anchors:
         changes by the mean of their deviations (the delta method). Instances from the same source are not
         independent, so they get one deviation together.
         """
-        leads = self.naive_objectives - objectives
-        gaps = self.naive_objectives - self.rule_objectives
+        leads = one_per_source(self.naive_objectives - objectives, self.sources)
+        gaps = one_per_source(self.naive_objectives - self.rule_objectives, self.sources)
 
-        residuals = leads - self.score(float(objectives.mean())) * gaps
+        residuals = leads - self.score(float(one_per_source(objectives, self.sources).mean())) * gaps
         deviations: Array = (residuals - residuals.mean()) / (self.naive - self.rule)
-        if self.sources:
-            names, indices = np.unique(self.sources, return_inverse=True)
-            deviations = np.bincount(indices, deviations) * (len(names) / len(deviations))
         return deviations
 
 

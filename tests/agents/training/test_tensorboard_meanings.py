@@ -3,6 +3,7 @@
 import os
 import re
 from pathlib import Path
+from statistics import fmean
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -43,14 +44,22 @@ def test_lengths_and_speeds_count_decisions(tiny, tmp_path, monkeypatch, agent):
 
 
 @pytest.mark.slow
-def test_the_value_loss_is_the_critics_squared_error(tiny, tmp_path):
-    losses = {}
-    for scale in (1.0, 100.0):
-        train(tiny("graph", total_steps=16, reward_scale=scale), tmp_path / str(scale), display=QUIET)
-        losses[scale] = values(tmp_path / str(scale), "train/vm/value_loss")[0]
+def test_the_value_loss_is_the_critics_squared_error_although_a_graph_minimises_another(tiny, tmp_path, monkeypatch):
+    errors, losses = [], []
+    value_loss = allocenv.PPO.value_loss
 
-    assert losses[100.0] > 10 * losses[1.0]  # a relative one would be near 1 in both
-    assert values(tmp_path / "100.0", "train/vm/relative_value_loss")[0] < 10
+    def watched_loss(model, batch):
+        errors.append((batch.returns - batch.values).square().mean().item())
+        losses.append(value_loss(model, batch).item())
+        return value_loss(model, batch)
+
+    config = tiny("graph", total_steps=1)
+    monkeypatch.setattr(allocenv.PPO, "value_loss", watched_loss)
+    train(config, tmp_path, display=QUIET)
+
+    assert values(tmp_path, "train/vm/value_loss") == pytest.approx([fmean(errors)])
+    assert values(tmp_path, "train/vm/relative_value_loss") == pytest.approx([fmean(losses)])
+    assert fmean(errors) != pytest.approx(fmean(losses))
 
 
 @pytest.mark.slow
