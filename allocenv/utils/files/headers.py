@@ -23,6 +23,7 @@ class Header(NamedTuple):
     separator: str
     names: list[str]  # as they are written; none if the text is empty
     title: dict[int, list[str]]  # the rows above it that are not empty, by line
+    empty_line: int = 0  # the last empty row above it; 0 if there is none
 
 
 def plain_name(name: str) -> str:
@@ -84,7 +85,9 @@ def find_header(lines: Sequence[str], is_field: Callable[[str], bool]) -> Header
                 best, best_rank = Header(line, separator, names, title), rank
         if best_rank[0] > 1:
             break
-    return best
+
+    empty_lines = [line for line, cells in readings[best.separator].items() if line < best.line and not any(cells)]
+    return best._replace(empty_line=max(empty_lines, default=0))
 
 
 def split_line(line: str, separator: str) -> list[str]:

@@ -38,11 +38,13 @@ def with_plain_numbers(table: Table, names: Iterable[str], whole: Container[str]
     if not table.separator:  # JSON and Parquet have one notation
         return table
 
+    # Only these show the decimal mark: the 3.1 in a column of names is no number.
+    numbers = replace(table, columns={name: table.columns[name] for name in names if name in table.columns})
     columns = dict(table.columns)
-    for name in filter(columns.__contains__, names):
+    for name in numbers.columns:
         text = "".join(columns[name].values)
         if table.separator != "," or not text.isascii() or any(mark in text for mark in ", '"):
-            columns[name] = _with_one_reading(table, name, name in whole).map(plain_number)
+            columns[name] = _with_one_reading(numbers, name, name in whole).map(plain_number)
     return replace(table, columns=columns)
 
 

@@ -1,13 +1,12 @@
 """`read_table`, which turns the text of any CSV file into columns. docs/reference/files.md states its rules."""
 
 import csv
-import math
 import os
 import re
 from codecs import BOM_UTF8
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
-from functools import partial, reduce
+from functools import reduce
 from itertools import chain, islice, repeat
 from operator import iadd
 from typing import Literal, TypeAlias
@@ -18,10 +17,10 @@ from numpy.typing import NDArray
 
 from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import InputError, UserError, one_line
-from allocenv.utils.files.columns import Column, ColumnBuilder, Table, to_number
-from allocenv.utils.files.headers import Header, find_header, is_among, match_names, n_filled, plain_name
+from allocenv.utils.files.columns import Column, ColumnBuilder, Table
+from allocenv.utils.files.headers import Header, find_header, is_among, match_names, plain_name
 from allocenv.utils.files.io import not_unicode, open_text, read_content
-from allocenv.utils.files.numbers import plain_number
+from allocenv.utils.files.stray_rows import validate_no_footer, validate_no_totals, validate_title
 from allocenv.utils.limits import FILE_BYTES, TABLE_ROWS, validate_size
 
 HEAD_CHARACTERS = 1 << 16  # the header begins within these
@@ -35,11 +34,6 @@ RowLength: TypeAlias = Literal["same", "at_least", "any"]
 _Batch: TypeAlias = tuple[NDArray[np.int64], list[list[str]]]  # the first line and the cells of each row
 
 _UNNAMED = re.compile(r"(Unnamed: \d+)?")  # pandas gives that name to a column without one
-_TOTAL = re.compile(
-    r"((grand|sub)[ -]?)?(totals?|sum|summe|gesamt(summe|ergebnis)?|ergebnis|somme|totaal|totale|suma|razem"
-    r"|итого|合[計计]|total g[eé]n[eé]ral|average)( ?\(.*\))? ?:?",
-    re.IGNORECASE,
-)
 
 
 def read_table(
@@ -64,7 +58,8 @@ def read_table(
 
     Raises:
         InputError: the content is no text; a quotation mark is misplaced; two columns have the
-            same name, or one has cells but no name; a row has too many or too few cells, or holds totals.
+            same name, or one has cells but no name; a row has too many or too few cells, holds totals, or stands
+            above the header.
     """
     header = read_header(source, content, is_field or is_among(fields))
     if not header.names:
@@ -76,8 +71,8 @@ def read_table(
         header = header._replace(names=_cleaned(names))
         table = _collect(source, header, batches, row_length)
 
-    _validate_title(table, header)
-    _validate_no_totals(table)
+    validate_title(table, header)
+    validate_no_totals(table)
     if header.title:
         warn_once(f"{one_line(source)}: the header is on line {header.line}; what is above it is skipped.")
     return _with_names(table, header.names, fields, ignores_others)
@@ -184,7 +179,7 @@ def _collect(source: str, header: Header, batches: Iterable[_Batch], row_length:
     if is_data.all():
         return table
 
-    _validate_no_footer(table, np.flatnonzero(is_data))
+    validate_no_footer(table, np.flatnonzero(is_data))
     return table.select(is_data)
 
 
@@ -233,69 +228,6 @@ def _with_names(table: Table, names: Sequence[str], fields: Collection[str], ign
             expected = f"an empty cell, since the header on line {table.header_line} has no name for this column"
             table.validate(position, ~column.is_filled(), expected)
     return replace(table, columns=columns)
-
-
-def _is_number(cell: str) -> bool:
-    return not math.isnan(_number_in(cell))
-
-
-def _number_in(cell: str) -> float:
-    return to_number(plain_number(cell))
-
-
-def _validate_title(table: Table, header: Header) -> None:
-    """Raise InputError if a row above the header looks like those below it, as after sorting a sheet."""
-    for line, cells in header.title.items() if len(table) else ():
-        first_row = [column[0] for column in table.columns.values()]
-        has_numbers_alike = list(map(_is_number, cells)) == list(map(_is_number, first_row))
-        if has_numbers_alike and any(map(_is_number, cells)) and n_filled(cells) > 1:
-            expected = f"a title, since the header is on line {header.line}. Move this row below it, or remove it"
-            raise InputError(table.source, f"line {line}", ", ".join(cells), expected)
-
-
-def _validate_no_footer(table: Table, data_rows: NDArray[np.int64]) -> None:
-    """Raise InputError if a lone cell stands apart below rows that all have several. It may be a remark, or data."""
-    is_apart = np.diff(data_rows) > 1
-    if is_apart.sum() == 1:
-        start = int(is_apart.argmax()) + 1
-        n_cells = np.sum([column.is_filled()[data_rows] for column in table.columns.values()], axis=0)
-        if (n_cells[start:] == 1).all() and (n_cells[:start] > 1).all():
-            row = data_rows[start]
-            found = "".join(column[row] for column in table.columns.values())
-            expected = "data, and no remark below the table. Remove it, or the empty row above it if it is data"
-            raise InputError(table.source, f"line {table.lines[row]}", found, expected)
-
-
-def _validate_no_totals(table: Table) -> None:
-    """Raise InputError for a row that is labelled as a total, if it is the last or if it holds the others' sum.
-
-    The numbers alone prove nothing: a machine may be as large as the others together.
-    """
-    columns = list(table.columns.values())
-    for index, column in enumerate(columns):
-        has_words = max(column.values, default="") >= "A"  # digits and signs come before letters
-        labels = set(filter(_TOTAL.fullmatch, column.values if has_words else ()))
-        rows = np.flatnonzero(column.convert(labels.__contains__, np.bool_)).tolist() if labels else []
-        cells = [column[row] for row in rows]
-
-        for label in labels:
-            if cells.count(label) != 1:  # it is a name, such as that of a prompt with several rollouts
-                continue
-
-            row = rows[cells.index(label)]
-            is_first_text = not any(other[row] and not other[row].isdecimal() for other in columns[:index])
-            is_first_cell = not any(other[row] for other in columns[:index])
-            is_last_row = row == len(table) - 1 and row > 0
-            if (is_first_cell and is_last_row) or any(map(partial(_holds_sum, row), columns if is_first_text else ())):
-                expected = "data, and no row of totals. Remove the row, or rename it if it is data"
-                raise InputError(table.source, f"line {table.lines[row]}", label, expected)
-
-
-def _holds_sum(row: int, column: Column) -> bool:
-    """Return whether a cell is the sum of at least two other numbers, which are all that its column has."""
-    numbers = np.nan_to_num(column.convert(_number_in, np.float64))
-    others = np.delete(numbers, row)
-    return bool(np.count_nonzero(others) > 1) and math.isclose(numbers[row], others.sum(), rel_tol=1e-3)
 
 
 def parse_columns(text: str | None, fields: Sequence[str], example: str) -> dict[str, str]:

@@ -49,7 +49,7 @@ def test_a_table_within_a_cell_is_not_the_header():
 
 
 def test_a_single_column_may_hold_semicolons():
-    assert read("Our places\nplace\na;km\n") == [(3, {"place": "a;km"})]
+    assert read("Our places\n\nplace\na;km\n") == [(4, {"place": "a;km"})]
 
 
 def test_an_exact_name_outranks_another_spelling():
@@ -75,11 +75,9 @@ def test_a_cell_may_have_any_length():
         ("id;x\na;1\nb;2;3\n", "line 3: found '3 cells', expected 2"),
         ('id;x\n"a;1\nb;2\n', "line 2: found"),
         ("id,km,\na,1,\nb,2,urgent\n", "line 3, field 3: found 'urgent', expected an empty cell"),
-        ("id,km\na,1\nb,2\nTOTAL:,99\n\n", "line 4: found 'TOTAL:', expected data, and no row of totals"),
-        ("id,km\nSum,3\na,1\nb,2\n", "line 2: found 'Sum', expected data, and no row of totals"),
-        ("km,id\n1,a\n2,b\n3,Total\n", "line 4: found 'Total', expected data, and no row of totals"),
         ("id,km\na,1\n,\nExported by Ana,\n", "line 4: found 'Exported by Ana', expected data, and no remark"),
-        ("a,1\nid,km\nz,2\n", "line 1: found 'a, 1', expected a title"),
+        ("id;km\n1.1;1.200\n1.2;480\n", "line 2, field km: found '1.200', expected a number that has only one"),
+        ('id,km\n"1,2","1,200"\nb,7.5\n', "line 2, field km: found '1,200', expected a number that has only one"),
         ("id\tkm\na\t1,200\n", "line 2, field km: found '1,200', expected a number that has only one reading"),
         ("id;km\na;1.200\nb;7,5\n", "line 2, field km: found '1.200', expected a number that has only one reading"),
         ("id;km\na;1.200\n", "line 2, field km: found '1.200', expected a number that has only one reading"),
@@ -93,10 +91,62 @@ def test_errors_name_the_line(text, expected):
 
 
 @pytest.mark.parametrize(
-    "rows", ["a,1\nb,2\nc,3", "a,1\nsum,5\nc,3", "a,1\nsum,1\nsum,0", "a,1\nb,2\nTotal Energies,3"]
+    "text",
+    [
+        "a,1\nid,km\nz,2",
+        "a,1\n,\nid,km\nz,2",
+        "a,,Basel\nid,km,place\nz,2,Zug",
+        "a,1,\nid,km,place\nz,2,Zug",
+        "a,Basel\nid,place\nz,Zug",
+        "a,\nid,km\ny,\nz,2",
+        "Ana\nid\nPaulo",
+    ],
 )
-def test_neither_a_sum_nor_a_name_alone_makes_a_row_of_totals(rows):
-    assert len(read(f"id,km\n{rows}\n")) == 3
+def test_a_row_of_data_above_the_header_is_refused(text):
+    with pytest.raises(InputError, match=r"line 1: .* no data above the header"):
+        read(text)
+
+
+@pytest.mark.parametrize(
+    "title", ["Week 12,,", "Week 12", ",Trips,", "Site,North,", "Exported,,Monday\n,,", "#TYPE Trip"]
+)
+def test_a_title_is_skipped(title):
+    assert [cells["id"] for _, cells in read(f"{title}\nid,km,place\na,1,Zug\n")] == ["a"]
+
+
+@pytest.mark.parametrize(
+    ("rows", "line"),
+    [
+        ("a,10,1\nb,20,2\nc,45,4\nYhteensä,75,7", 5),
+        ("a,10,1\nb,20,2\nc,45,4\n,75,7", 5),
+        ("a,10,x\nb,20,y\nc,45,z\nAll,75,", 5),
+        ("All,75,7\na,10,1\nb,20,2\nc,45,4", 2),
+        ("a,10,1\nb,20,2\nTotal,75,7\nz,45,4", 4),
+        ("a,0:30,x\nb,1:00,y\nc,0:45,z\nAll,2:15,", 5),
+        ("a,10,1\nb,20,5\nZusammen,30,6", 4),
+        ("a,10,x\nb,20,y\nTotal,30,", 4),
+        ("a,1,x\nb,2,x\nx Total,3,\nc,4,y\ny Total,4,\nGrand Total,7,", 7),
+    ],
+)
+def test_a_row_of_totals_is_known_by_its_sums(rows, line):
+    with pytest.raises(InputError, match=f"line {line}: .* holds the sums"):
+        read(f"id,km,place\n{rows}\n")
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        "a,10,x\nb,20,y\nc,30,z",
+        "a,16,64\nb,16,64\nlarge,32,128",
+        "a,16,64\nb,16,64\nlarge,48,192\nc,16,64",
+        "Imran,,gas\nPaulo,,gas\nSuma,,roofing",
+        "a,1,1\nb,2,2\nTotal,45,4",
+        "a,1,x\nSuma,2,y\nc,1,z",
+        "a,0,0\nb,0,0\nc,0,0\nd,0,0",
+    ],
+)
+def test_neither_a_name_nor_a_likely_sum_makes_a_row_of_totals(rows):
+    assert len(read(f"id,km,place\n{rows}\n")) == len(rows.splitlines())
 
 
 @pytest.mark.parametrize("text", ["id\tkm\na\t1,200\nb\t7,5\n", "id;km\na;1,200\n", "id;km\na;1.200\nb;7.5\n"])
