@@ -13,6 +13,7 @@ import typer
 
 from allocenv.utils.code.imports import require
 from allocenv.utils.errors import UserError
+from allocenv.utils.files.ownership import validate_not_input
 
 #: Request fields that would break the budget or the vote.
 RESERVED_FIELDS = ("max_tokens", "max_completion_tokens", "n", "best_of", "stream", "model", "messages")
@@ -59,12 +60,13 @@ def vote_command(
     if compare == "math":
         require("math_verify", extra="openai", purpose="`allocenv vote --compare math`")
 
-    from allocenv.tools.voting.command import VOTE_FILES, run_vote
+    from allocenv.tools.voting.command import LOG_FILE, VOTE_FILES, run_vote
     from allocenv.tools.voting.question_file import read_questions
     from allocenv.tools.voting.server import ChatSettings, ServerSampler
     from allocenv.tools.voting.vote import vote
 
-    VOTE_FILES.validate_folder(out)
+    VOTE_FILES.validate_folder(out, inputs=[questions])
+    validate_not_input([out / LOG_FILE], [questions], "--out")
     _validate_url(url)
     settings = ChatSettings(model, system, temperature, _parse_pattern(pattern), _parse_extra_body(extra_body))
     question_list = read_questions(questions)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from allocenv.utils.errors import UserError
+from allocenv.utils.files.ownership import keeping_earlier, validate_not_input
 from allocenv.utils.limits import GENERATED_REQUESTS, validate_size
 from allocenv.utils.options import validate_range
 
@@ -178,8 +179,13 @@ def convert_command(
     from allocenv.problems.storage.readers.write import validate_format, write_trace
 
     validate_format(to, "--to")
+    validate_not_input([output], [input], "OUTPUT")
+    if output.parent.is_dir() and Path(input).is_dir() and output.parent.samefile(input):
+        raise UserError(f"{output} would become a piece of the trace in {input}. Choose an OUTPUT in another folder.")
+
     result = _read_trace(input, TraceOptions(format, limit, skip_bad, sort, columns))
-    losses = write_trace(result.trace, output, to)
+    with keeping_earlier(output, typer.echo):
+        losses = write_trace(result.trace, output, to)
 
     typer.echo(f"Written: {output} ({len(result.trace)} requests as {to}, from {result.format})")
     if losses:

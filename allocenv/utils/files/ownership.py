@@ -3,15 +3,19 @@
 So nothing removes a whole tree: files are removed by the names that we give them, and a folder once it is empty.
 """
 
+import filecmp
 import os
 import re
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from allocenv.utils.errors import UserError
-from allocenv.utils.files.io import PARTIAL_NAME, rename
+from allocenv.utils.files.io import PARTIAL_NAME, rename, writing
+
+InputPath: TypeAlias = str | os.PathLike[str] | None  # None for an option that is not given
 
 
 class OutputFiles(NamedTuple):
@@ -32,12 +36,16 @@ class OutputFiles(NamedTuple):
         file = folder / self.main
         return os.path.isfile(file) and self.signature.encode() in file.read_bytes()
 
-    def validate_folder(self, folder: Path, option: str = "--out") -> None:
-        """Raise UserError if the folder is a file, or if other files would be overwritten. Call it before the work."""
+    def validate_folder(self, folder: Path, option: str = "--out", inputs: Iterable[InputPath] = ()) -> None:
+        """Raise UserError if the folder is a file, or if other files would be overwritten. Call it before the work.
+
+        The command's `inputs` are never overwritten, even if they are its earlier output.
+        """
         for path in (folder, *folder.parents):
             if os.path.exists(path) and not path.is_dir():
                 raise UserError(f"{option}: expected a folder, got {path}, which is a file.")
 
+        validate_not_input([folder / name for name in (self.main, *self.others)], inputs, option)
         if self.are_in(folder):
             return
 
@@ -62,9 +70,47 @@ def remove_if_empty(folder: Path) -> None:
             folder.rmdir()
 
 
-def set_aside(path: Path) -> None:
-    """Free a name without losing anything: remove an empty folder, and rename anything else to `NAME.kept-N`."""
+def set_aside(path: Path) -> Path | None:
+    """Free a name without losing anything: remove an empty folder, and rename anything else to `NAME.kept-N`.
+
+    Returns:
+        The new path, if there was anything to keep.
+    """
     remove_if_empty(path)
-    if os.path.lexists(path):
-        new_paths = (path.with_name(f"{path.name.lstrip('.')}.kept-{number}") for number in count(1))
-        rename(path, next(new_path for new_path in new_paths if not os.path.lexists(new_path)))
+    if not os.path.lexists(path):
+        return None
+
+    new_paths = (path.with_name(f"{path.name.lstrip('.')}.kept-{number}") for number in count(1))
+    kept_path = next(new_path for new_path in new_paths if not os.path.lexists(new_path))
+    rename(path, kept_path)
+    return kept_path
+
+
+@contextmanager
+def keeping_earlier(file: Path, report: Callable[[str], None]) -> Iterator[None]:
+    """Let the block write a file that users may edit. An earlier one with other content is set aside, and reported.
+
+    If the block fails before it has written the file, the earlier one keeps its name.
+    """
+    with writing(file):
+        kept_file = set_aside(file) if os.path.isfile(file) else None
+
+    try:
+        yield
+    finally:
+        if kept_file is not None:
+            with writing(file):
+                if not os.path.lexists(file):
+                    rename(kept_file, file)
+                elif filecmp.cmp(kept_file, file, shallow=False):
+                    kept_file.unlink()
+                else:
+                    report(f"The earlier {file} had other content, and is kept as {kept_file}.")
+
+
+def validate_not_input(outputs: Iterable[Path], inputs: Iterable[InputPath], option: str) -> None:
+    """Raise UserError if a file to write is one of the inputs, under any of its names."""
+    existing_inputs = [path for path in inputs if path is not None and os.path.exists(path)]
+    for output in filter(os.path.exists, outputs):
+        if any(map(output.samefile, existing_inputs)):
+            raise UserError(f"{output} is an input of this command, and would be overwritten. Choose another {option}.")

@@ -10,8 +10,9 @@ from rich.table import Table
 from allocenv.problems.storage.simulator.devices import write_device
 from allocenv.problems.storage.simulator.trace import PAGE_BYTES
 from allocenv.tools.storage.fit.fitting import Fit, Prediction, TooFewJobs, fit_device
-from allocenv.utils.display.console import report_console
+from allocenv.utils.display.console import print_lines, report_console
 from allocenv.utils.errors import UserError, one_line
+from allocenv.utils.files.ownership import keeping_earlier, validate_not_input
 from allocenv.utils.notes import Note, Weight
 
 MAX_MEAN_ERROR = 0.3  # a fit with a larger relative error is only written with --force
@@ -70,6 +71,7 @@ def run_fit(
     """
     if out.suffix != ".json":
         raise UserError(f"--out: expected a .json file for use with --devices, got {out}.")
+    validate_not_input([out], files, "--out")
 
     console = report_console()
     try:
@@ -81,7 +83,8 @@ def run_fit(
 
     should_write = force or fit.max_mean_error <= MAX_MEAN_ERROR
     if should_write:
-        write_device(fit.device, out)
+        with keeping_earlier(out, lambda line: print_lines(console, [line])):
+            write_device(fit.device, out)
     console.print(_prediction_table(fit))
     _print_summary(console, fit)
 
@@ -90,7 +93,8 @@ def run_fit(
         job_name = one_line(worst.measurement.job_name, MAX_JOB_NAME_LENGTH)
         raise UserError(
             f"{out} was not written: the modelled mean latency of {job_name} is off by {abs(worst.mean_error):.0%}, "
-            f"above the limit of {MAX_MEAN_ERROR:.0%}. Measure again on an idle device, or use --force."
+            f"above the limit of {MAX_MEAN_ERROR:.0%}. The model's latency grows in a straight line with the size, "
+            "which not every device's does. If this one was idle while you measured it, accept the error with --force."
         )
     console.print(f"Written: {out}", soft_wrap=True, markup=False)
 
@@ -126,7 +130,6 @@ def _comparison_cells(measured_us: float, predicted_us: float, error: float) -> 
 
 def _print_summary(console: Console, fit: Fit) -> None:
     device = fit.device
-    parallel_reads, parallel_writes = fit.parallelism
 
     summary = (
         f"{device.name}: 4 KiB read {device.read_us:.1f} us, write {device.write_us:.1f}; "
@@ -135,8 +138,7 @@ def _print_summary(console: Console, fit: Fit) -> None:
     if device.seek_us:
         summary += f", seek {device.seek_us:.0f} over {device.gigabytes:,.0f} GB (--gigabytes)"
         summary += f", rotation {device.rotation_us:.0f}"
-    summary += f"; serves {parallel_reads:.1f} reads, {parallel_writes:.1f} writes at once."
-    console.print(summary, soft_wrap=True, markup=False)
+    console.print(f"{summary}. {_describe_parallelism(fit)}", soft_wrap=True, markup=False)
     console.print(f"Largest error: mean {fit.max_mean_error:.1%}, p99 {fit.max_p99_error:.1%}.", soft_wrap=True)
 
     if not all(prediction.measurement.is_direct for prediction in fit.predictions):
@@ -144,3 +146,15 @@ def _print_summary(console: Console, fit: Fit) -> None:
         console.print(str(Note(text, Weight.CAUTION)))
     if fit.skipped_jobs:
         console.print(f"Left out: {one_line(', '.join(fit.skipped_jobs), 1000)}.", soft_wrap=True, markup=False)
+
+
+def _describe_parallelism(fit: Fit) -> str:
+    """Return how many requests the simulation serves at once, and the device as far as deep queues have shown it."""
+    jobs = [prediction.measurement for prediction in fit.predictions]
+    measured = [
+        f"{fit.parallelism[is_write]:.1f} {operation}"
+        for is_write, operation in enumerate(("reads", "writes"))
+        if any(job.is_write == is_write and job.queue_depth > 1 for job in jobs)
+    ]
+    contrast = f", whereas the device served {' or '.join(measured)} at once" if measured else ""
+    return f"The simulation serves one request at a time{contrast}."

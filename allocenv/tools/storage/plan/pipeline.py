@@ -83,7 +83,7 @@ def plan_storage(
     system = System.from_names(comma_separated(devices), capacities, loop=loop or "closed", kind="cache")
     validate_range("--limit", limit, 1)
     if out is not None:
-        PLAN_FILES.validate_folder(Path(out))
+        PLAN_FILES.validate_folder(Path(out), inputs=[input])
 
     reading = TraceOptions(format, limit, skip_bad, sort, columns).read(os.fspath(input))
     trace = reading.trace
