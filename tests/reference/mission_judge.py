@@ -29,21 +29,34 @@ class Judge:
         self.tasks = {task["id"]: task for task in mission["tasks"]}
         self.records = self.people | self.tasks
         self.default_places = {name: index for index, name in enumerate(self.records)}
+        self.placed_names = {name for name, record in self.records.items() if record.keys() & {"x", "y", "place"}}
         self.horizon = mission.get("horizon", math.inf)
 
     # What the file says
 
     def travel_time(self, origin, destination):
         """Return the time between two tasks or starting places of people."""
+        if self.is_break(destination):
+            return 0
         if "travel_times" in self.mission:
             time = self.mission["travel_times"][self.place(origin)][self.place(destination)]
             return math.inf if time is None else time
+
+        if origin not in self.placed_names:  # who has no start needs no journey
+            return 0
 
         points = (self.point(origin), self.point(destination))
         is_lonlat = self.mission.get("coordinates") == "lonlat"
         distance = great_circle_km(*points) if is_lonlat else math.dist(*points)
         road_factor = self.mission.get("road_factor", DEFAULT_ROAD_FACTOR if is_lonlat else 1.0)
         return distance * road_factor / self.mission.get("speed", 1.0)
+
+    def is_break(self, name):
+        return name in self.tasks and bool(self.placed_names) and name not in self.placed_names
+
+    def place_after(self, place, task):
+        """Return where somebody is who has been at the place, and has then done the task."""
+        return place if self.is_break(task) else task
 
     def place(self, name):
         return self.records[name].get("place", self.default_places[name])
@@ -157,7 +170,7 @@ class Judge:
             if leaves_early or is_too_fast or visit.arrives > visit.starts + TOLERANCE:
                 yield f"{person} is free at {free_at}, and cannot make {visit}"
             free_at = visit.done
-            place = visit.place
+            place = self.place_after(place, visit.place)
 
         end = free_at + self.way_home(place, person)
         if visits and end > shift_end + TOLERANCE:
@@ -215,12 +228,13 @@ def most_value(mission):
                 arrivals = [free_at[member] + judge.travel_time(places[member], task) for member in team]
                 end = max(judge.release(task, ends), *arrivals) + judge.work(task)
                 _, latest_end = judge.window(task)
-                latest_ends = [judge.shift(member)[1] - judge.way_home(task, member) for member in team]
+                new_places = {member: judge.place_after(places[member], task) for member in team}
+                latest_ends = [judge.shift(member)[1] - judge.way_home(new_places[member], member) for member in team]
                 if end > min(latest_end, *latest_ends) + TOLERANCE / 10:
                     continue
 
                 further_value = most_further_value(
-                    free_at | dict.fromkeys(team, end), places | dict.fromkeys(team, task), ends | {task: end}
+                    free_at | dict.fromkeys(team, end), places | new_places, ends | {task: end}
                 )
                 best = max(best, judge.tasks[task].get("value", 1) + further_value)
         return best

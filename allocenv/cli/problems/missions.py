@@ -58,6 +58,9 @@ def plan_command(
     speed: Annotated[
         float | None, typer.Option(min=0, help="Speed, in distance per unit of time; overrides the file's speed.")
     ] = None,
+    coordinates: Annotated[
+        str | None, typer.Option(help="What x and y are: plane, or lonlat for degrees; overrides the file's setting.")
+    ] = None,
     return_home: Annotated[
         bool | None,
         typer.Option("--return-home/--stay-out", help="Whether entities must return to their start in time."),
@@ -102,6 +105,7 @@ def plan_command(
             tasks=tasks,
             horizon=horizon,
             speed=speed,
+            coordinates=coordinates,
             return_home=return_home,
             objective=objective,
             carry=carry,

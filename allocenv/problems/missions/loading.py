@@ -31,6 +31,8 @@ WORST_LOSS = 3.0  # in units of reward, if all tasks are lost that a few deadlin
 # in the forecast, putting off the tasks of large teams would look like a gain.
 LIKELY_TRAVEL = 0.5
 
+SORTED_ROWS = 256  # of the travel times are sorted at once, so that the result is no second matrix
+
 
 def load_mission(state: State, row: int, routing: Routing) -> None:
     """Copy a mission into a row. `model.restart` must follow. Raises ValueError if the arrays are too small."""
@@ -39,7 +41,7 @@ def load_mission(state: State, row: int, routing: Routing) -> None:
     weights = objective_weights(routing)
     place_xy = np.concatenate([routing.task_xy, routing.start_xy])
 
-    for name, array in layout._asdict().items():
+    for name, array in layout._replace(travel=layout.travel[:, : routing.n_tasks])._asdict().items():
         copy_padded(getattr(mission, name)[row], array, padding=NO_TASK if name == "predecessors" else 0)
     copy_padded(mission.shift[row], forecast_shifts(routing))
     copy_padded(mission.return_time[row], routing.return_times)
@@ -54,7 +56,7 @@ def load_mission(state: State, row: int, routing: Routing) -> None:
     mission.has_prices[row] = layout.price.any()
     has_deadlines = np.isfinite(layout.latest_start).any()
     mission.has_deadlines[row] = has_deadlines
-    mission.has_bound[row] = not has_deadlines and _has_straight_routes(place_xy, routing.travel_times.copy())
+    mission.has_bound[row] = not has_deadlines and _has_straight_routes(place_xy, layout.travel)
 
     _load_tables(mission, row, routing)
     _load_deadlines(mission, row, routing)
@@ -125,7 +127,7 @@ def _load_tables(mission: MissionArrays, row: int, routing: Routing) -> None:
     is_in_order = all(first < second for first, second in routing.precedences)
     order = np.arange(n_tasks) if is_in_order else topological_order(n_tasks, routing.precedences)
     copy_padded(mission.tasks_in_order[row], np.array(order))
-    copy_padded(mission.tasks_by_distance[row], routing.travel_times[:n_tasks, :n_tasks].argsort(kind="stable"))
+    _load_nearest_tasks(mission, row, routing)
     copy_padded(mission.tail[row], routing.tails)
     copy_padded(mission.kind[row], _kinds(routing))
     _match_skills(mission, row)
@@ -134,6 +136,14 @@ def _load_tables(mission: MissionArrays, row: int, routing: Routing) -> None:
     time_per_value = mission.team_size[row, :n_tasks] * likely_time / mission.unserved_penalty[row, :n_tasks]
     copy_padded(mission.likely_time[row], likely_time)
     copy_padded(mission.tasks_by_yield[row], time_per_value.argsort(kind="stable"))
+
+
+def _load_nearest_tasks(mission: MissionArrays, row: int, routing: Routing) -> None:
+    n_tasks = routing.n_tasks
+    mission.tasks_by_distance[row] = 0
+    for start in range(0, n_tasks, SORTED_ROWS):
+        tasks = slice(start, min(start + SORTED_ROWS, n_tasks))
+        mission.tasks_by_distance[row, tasks, :n_tasks] = routing.travel_times[tasks, :n_tasks].argsort(kind="stable")
 
 
 def _kinds(routing: Routing) -> LongArray:

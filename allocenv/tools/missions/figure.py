@@ -46,7 +46,7 @@ def plan_figure(plan: Plan, starts: Mapping[str, Point], places: Mapping[str, Po
     Args:
         plan: the plan to draw. Only the first MAX_ENTITIES entities with tasks are shown.
         starts: the start position of each entity.
-        places: the position of each task.
+        places: the position of each task. A break has none, and is shown only in the timeline.
     """
     from matplotlib.figure import Figure
 
@@ -133,14 +133,16 @@ def _draw_map(axes: "Axes", plan: Plan, starts: Mapping[str, Point], places: Map
     itineraries = plan.itineraries()
     routes = {}
     for name, start in starts.items():
-        stops = [start if visit.is_return else places[visit.destination] for visit in itineraries[name]]
+        visits = [visit for visit in itineraries[name] if visit.is_return or visit.destination in places]
+        stops = [start if visit.is_return else places[visit.destination] for visit in visits]
         routes[name] = [start, *stops]
 
     visited = [point for route in routes.values() for point in route]
-    side = _set_limits(axes, visited, [places[unserved.task] for unserved in plan.unserved])
+    side = _set_limits(axes, visited, [places[unserved.task] for unserved in plan.unserved if unserved.task in places])
 
     markers = _draw_routes(axes, list(routes.values()), side)
-    _draw_tasks(axes, _task_fills(plan, list(routes)), places)
+    fills = {task: colour for task, colour in _task_fills(plan, list(routes)).items() if task in places}
+    _draw_tasks(axes, fills, places)
 
     labels = [chart_text(one_line(name, 14)) for name in routes]
     axes.legend(markers, labels, loc="lower center", bbox_to_anchor=(0.5, 1), ncols=3, fontsize=8, frameon=False)

@@ -10,10 +10,11 @@ from rich.console import Console
 from allocenv.agents.loading.load import load
 from allocenv.core.solving import clock
 from allocenv.problems.missions.readers.mission import read_mission_file
+from allocenv.problems.missions.readers.positions import validate_no_breaks
 from allocenv.problems.missions.readers.records import MissionFile
 from allocenv.problems.missions.readers.tables import is_table
 from allocenv.problems.missions.readers.to_routing import to_routing_mission
-from allocenv.problems.missions.readers.values import parse_objective, parse_time
+from allocenv.problems.missions.readers.values import parse_coordinates, parse_objective, parse_time
 from allocenv.problems.missions.routing.model import BENCHMARK_SPEED
 from allocenv.tools.missions.current import ReplanRequest
 from allocenv.tools.missions.document import Plan, write_plan
@@ -66,6 +67,7 @@ def plan_missions(
     tasks: str | os.PathLike[str] | None = None,
     horizon: float | str | None = None,
     speed: float | None = None,
+    coordinates: str | None = None,
     return_home: bool | None = None,
     objective: str | None = None,
     carry: str | Sequence[str] = "",
@@ -100,14 +102,16 @@ def plan_missions(
     validate_range("--seed", seed, 0)
     _validate_tables(Path(source), has_task_table=tasks is not None)
     if out is not None:
-        PLAN_FILES.validate_folder(Path(out))
+        PLAN_FILES.validate_folder(Path(out), inputs=[input, tasks, current])
     if agent is not None and replan_request is not None:
         raise UserError("--agent: cannot be combined with --current, since an agent plans the whole day anew.")
     own_agent = None if agent is None else load(agent)
 
     start_time = clock.now()
     file = read_mission_file(source, tasks, carried_names)
-    _override_settings(file, preset, objective, return_home)
+    _override_settings(file, preset, objective, return_home, coordinates)
+    if own_agent is not None:
+        validate_no_breaks(file)
     mission = to_routing_mission(file, end_of_day, speed)
 
     on_progress(f"{len(file.entities)} entities, {len(file.tasks)} tasks: planning, at most {seconds:g} s")
@@ -143,7 +147,9 @@ def _validate_tables(path: Path, has_task_table: bool) -> None:
         raise UserError("--tasks: only valid with a table of entities, not with JSON.")
 
 
-def _override_settings(file: MissionFile, preset: str | None, objective: str | None, return_home: bool | None) -> None:
+def _override_settings(
+    file: MissionFile, preset: str | None, objective: str | None, return_home: bool | None, coordinates: str | None
+) -> None:
     """Apply the options to the file's settings. A preset only changes the default speed, return_home and objective."""
     if preset is not None:
         if preset not in PRESETS:
@@ -155,6 +161,8 @@ def _override_settings(file: MissionFile, preset: str | None, objective: str | N
         file.settings["objective"] = parse_objective("options", "--objective", objective)
     if return_home is not None:
         file.settings["return_home"] = return_home
+    if coordinates is not None:
+        file.settings["coordinates"] = parse_coordinates("options", "--coordinates", coordinates)
 
 
 def _in_style_of(file: MissionFile, document: Plan) -> Plan:
@@ -175,8 +183,13 @@ def _carried_notes(file: MissionFile) -> list[Note]:
 def _write_files(document: Plan, file: MissionFile, folder: Path) -> tuple[Path, ...]:
     paths = write_plan(document, folder)
 
+    places = {task["id"]: task.position for task in file.tasks if not task.is_break}
     starts = {entity["id"]: entity.position for entity in file.entities}
-    places = {task["id"]: task.position for task in file.tasks}
+    if not file.entities[0].has_position:  # each starts at its first task
+        for name, visits in document.itineraries().items():
+            stops = [places[visit.destination] for visit in visits if visit.destination in places]
+            starts[name] = stops[0] if stops else starts[name]
+
     figure_path = folder / "plan.png"
     write_atomically(figure_path, to_png(plan_figure(document, starts, places)))
     return (*paths, figure_path)

@@ -81,7 +81,7 @@ class DayProgress:
         end = start + float(problem.duration[task])
         self.task_end[task] = end
         self.free_at[members] = end
-        self.place[members] = task
+        self._move(members, task)
 
         cost = float(problem.cost[members].sum())
         self.services.append(Service(task_id, start, end, float(problem.value[task]), cost, tuple(team)))
@@ -96,8 +96,12 @@ class DayProgress:
                 self.place[entity] = self._mission.problem.depots[entity]
                 self.returns.append(journey)
             else:
-                self.place[entity] = self._look_up(task_id, self._mission.task_index)
+                self._move([entity], self._look_up(task_id, self._mission.task_index))
                 self.detours.append(Detour(journey.entity, journey.leaves, journey.arrives, task_id))
+
+    def _move(self, entities: list[int], task: int) -> None:
+        if not self._mission.problem.is_break[task]:
+            self.place[entities] = task
 
     def _look_up(self, name: str, index_of: dict[str, int]) -> int:
         if name not in index_of:

@@ -23,6 +23,7 @@ class Gaps(NamedTuple):
     origin: LongArray  # [G]  the entity's place at the start of the gap
     end: Array  # [G]  the start of the next visit, or the end of the shift
     destination: LongArray  # [G]  the place of the next visit, or the depot
+    is_last: BoolArray  # [G]  the gap follows the entity's last visit
 
 
 def find_gaps(problem: Routing, schedule: Schedule) -> Gaps:
@@ -33,17 +34,19 @@ def find_gaps(problem: Routing, schedule: Schedule) -> Gaps:
     origins: list[int] = []
     ends: list[float] = []
     destinations: list[int] = []
+    is_last: list[bool] = []
 
     for entity, route in enumerate(schedule.routes):
-        depot = problem.depots[entity]
+        depot, *places = problem.places_along(entity, route)
         shift_start, shift_end = problem.shift[entity]
         entities += [entity] * (len(route) + 1)
         starts += [shift_start, *np.maximum(task_ends[route], shift_start)]
-        origins += [depot, *route]
+        origins += [depot, *places]
         ends += [*schedule.start[route], shift_end]
-        destinations += [*route, depot]
+        destinations += [*places, depot]
+        is_last += [False] * len(route) + [True]
 
-    return Gaps(np.array(entities), np.array(starts), np.array(origins), np.array(ends), np.array(destinations))
+    return Gaps(*map(np.array, (entities, starts, origins, ends, destinations, is_last)))
 
 
 def suggest_remedies(mission: RoutingMission, gaps: Gaps, task: int, release: float) -> list[str]:
@@ -70,19 +73,17 @@ class _StartWindows(NamedTuple):
     max_start: Array  # [G]  below `min_start` if the task does not fit
     onward_travel: Array  # [G]  the travel time from the task to the gap's destination
     is_reachable: BoolArray  # [G]  there are routes both to and from the task
-    is_last_gap: BoolArray  # [G]  the gap follows the entity's last visit
 
 
 def _start_windows(problem: Routing, gaps: Gaps, task: int, release: float) -> _StartWindows:
-    is_last_gap = gaps.destination >= problem.n_tasks
-    onward_travel = problem.travel_times[task, gaps.destination]
+    onward_travel = problem.travel_times[gaps.origin if problem.is_break[task] else task, gaps.destination]
     if not problem.return_home:
-        onward_travel[is_last_gap] = 0.0
+        onward_travel[gaps.is_last] = 0.0
 
     min_start = np.maximum(gaps.start + problem.travel_times[gaps.origin, task], release)
     is_reachable = np.isfinite(min_start + onward_travel)
     max_start = np.where(is_reachable, gaps.end, -np.inf) - onward_travel - problem.duration[task] + EPSILON
-    return _StartWindows(min_start, max_start, onward_travel, is_reachable, is_last_gap)
+    return _StartWindows(min_start, max_start, onward_travel, is_reachable)
 
 
 def _suggest_start_times(
@@ -120,7 +121,7 @@ def _suggest_overtime(
     task_end = np.maximum(windows.min_start, first_allowed) + problem.duration[task]
     is_sufficient = (problem.ability[gaps.entity] >= problem.need[task]).all(axis=1)
     meets_deadline = task_end <= problem.latest_end[task] + EPSILON
-    candidate_gaps = np.flatnonzero(windows.is_last_gap & windows.is_reachable & is_sufficient & meets_deadline)
+    candidate_gaps = np.flatnonzero(gaps.is_last & windows.is_reachable & is_sufficient & meets_deadline)
     if len(candidate_gaps) == 0:
         return []
 

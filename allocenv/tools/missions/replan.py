@@ -122,6 +122,7 @@ def _remaining_mission(mission: RoutingMission, progress: DayProgress, request: 
         earliest_start=earliest_start[tasks],
         latest_end=problem.latest_end[tasks],
         precedences=tuple(precedences),
+        breaks=tuple(new_index[task] for task in problem.breaks if task in new_index),
         travel_times=problem.travel_times[np.ix_(origins, destinations)],
     )
     return replace(mission, problem=remaining, tasks=tuple(mission.tasks[task] for task in tasks))

@@ -1,7 +1,6 @@
 """Converts a schedule of the routing solver into a plan with names, journeys and reasons."""
 
 from collections.abc import Iterable
-from itertools import pairwise
 
 import numpy as np
 
@@ -20,11 +19,11 @@ def schedule_to_plan(mission: RoutingMission, schedule: Schedule, source: str) -
     travel_home = np.zeros(problem.n_entities)
     returns = []
     for entity, route in enumerate(schedule.routes):
-        for place, task in pairwise([problem.depots[entity], *route]):
-            travel_to[task, entity] = problem.travel_times[place, task]
+        *origins, last_place = problem.places_along(entity, route)
+        travel_to[route, entity] = problem.travel_times[origins, route]
 
         if route and problem.return_home:
-            travel_home[entity] = problem.return_times[entity, route[-1]]
+            travel_home[entity] = problem.time_home(entity, last_place)
             leaves = float(ends[route[-1]])
             returns.append(Journey(mission.entities[entity]["id"], leaves, leaves + float(travel_home[entity])))
 

@@ -38,7 +38,7 @@ def folder(tmp_path):
 
     shutil.copy(CASES / "islands.json", folder)
     (folder / "too_long.json").write_text('{"horizon": 1, "entities": [{}], "tasks": [{"work": 2}]}')
-    (folder / "monday_entities.csv").write_text("id,ability_gas\nann,1\nbob,1\n")
+    (folder / "monday_entities.csv").write_text("id,ability_gas,x,y\nann,1,0,0\nbob,1,0,0\n")
     (folder / "monday_tasks.csv").write_text("id,need_gas,x,y\nboiler,2,3,4\n")
     (folder / "notes.txt").write_text("exported on Friday")
     return folder
@@ -133,7 +133,7 @@ def test_an_agent_makes_the_first_schedule_of_a_plan(tmp_path, monkeypatch):
 
 def test_a_long_list_of_unserved_tasks_ends_with_their_number(tmp_path):
     tasks = [{"id": f"far {index}", "x": 100, "deadline": 1} for index in range(40)]
-    (tmp_path / "day.json").write_text(json.dumps({"entities": [{"id": "Ana"}], "tasks": tasks}))
+    (tmp_path / "day.json").write_text(json.dumps({"entities": [{"id": "Ana", "x": 0}], "tasks": tasks}))
     result = plan(tmp_path)
 
     assert result.exit_code == 0, result.output

@@ -57,7 +57,8 @@ def add_fields(records, fields):
 
 
 def one_person(tasks, **mission):
-    return {"entities": [{"id": "Tom"}], "tasks": tasks, **mission}
+    start = {axis: 0 for axis in "xy" if axis in tasks[0]}
+    return {"entities": [{"id": "Tom", **start}], "tasks": tasks, **mission}
 
 
 def checked_plan(mission, folder, seconds=0.3, **options):
@@ -145,15 +146,12 @@ def test_longitudes_and_latitudes_give_distances_in_kilometres(tmp_path):
     assert plan["travel"] == pytest.approx(1.3 * 40.6, abs=0.1)  # the road factor times the straight line
     assert notes == ()
 
-    # Without `coordinates`, they are recognised by their values, with a note.
+    # Without `coordinates`, they could be points on a plane.
     path = tmp_path / "mission.json"
     text = json.dumps({"entities": [van], "tasks": [stop], "speed": 1})
     path.write_text(text)
-    result = plan_missions(path, seconds=0.1)
-    (note,) = result.notes
-
-    assert result.document.travel == pytest.approx(plan["travel"])
-    assert note.text.startswith("x and y look like longitudes and latitudes")
+    with pytest.raises(InputError, match="call them lon and lat"):
+        plan_missions(path, seconds=0.1)
 
     # The field names `lon` and `lat` need no note.
     path.write_text(text.replace('"x"', '"lon"').replace('"y"', '"lat"'))
@@ -224,8 +222,6 @@ def test_names_of_abilities_mean_one_of_each(tmp_path):
 @pytest.mark.parametrize(
     ("mission", "remark"),
     [
-        (one_person([{"id": "a", "x": 500, "y": 600}]), "no x and y given for Tom: assumed to be at (0, 0)"),
-        (one_person([{"id": "a", "x": 5, "y": 6}, {"id": "b"}]), "no x and y given for b, Tom: assumed"),
         (town(coordinates="lonlat", horizon=480), "speed: none given; assuming 1 km per unit of time"),
         (town(coordinates="lonlat", horizon=480, speed=50), "if times are in minutes, 50 km/h is 0.83"),
         (town(coordinates="lonlat", horizon=480, speed=0.8), ""),
@@ -351,7 +347,7 @@ def test_an_entity_that_has_gone_home_starts_from_there(tmp_path):
 
 
 def test_a_journey_to_a_cancelled_task_is_finished_and_absence_persists(tmp_path):
-    people = [{"id": name, "abilities": [1]} for name in ("Ana", "Ben")]
+    people = [{"id": name, "abilities": [1], "x": 0} for name in ("Ana", "Ben")]
     mission = {"entities": people, "tasks": [{"id": "both", "x": 60, "needs": [2]}]}
     plan, _ = checked_plan(mission, tmp_path)
     (tmp_path / "plan.json").write_text(json.dumps(plan))
@@ -530,7 +526,7 @@ def test_too_large_a_time_limit_is_rejected_with_the_maximum(tmp_path):
 
 
 def test_a_delayed_member_joins_its_waiting_team_from_where_it_is(tmp_path):
-    people = [{"id": name, "abilities": [1]} for name in ("Ana", "Ben")]
+    people = [{"id": name, "abilities": [1], "x": 0} for name in ("Ana", "Ben")]
     tasks = [
         {"id": "first", "x": 1, "needs": [1], "entity": "Ana", "latest_start": 1},
         {"id": "on_the_way", "x": 19, "needs": [1], "entity": "Ana"},

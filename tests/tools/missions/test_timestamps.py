@@ -46,7 +46,7 @@ def test_a_deadline_that_is_missed_by_a_second_is_missed(plan):
 
 
 def test_an_entity_without_a_shift_leaves_in_time_for_the_first_window(plan):
-    (service,) = plan({"id": "ann"}, {"x": 900, "work": 600, "time_window": [MONDAY, MONDAY + 600]}).services
+    (service,) = plan({"id": "ann", "x": 0}, {"x": 900, "work": 600, "time_window": [MONDAY, MONDAY + 600]}).services
 
     assert (service.team[0].leaves, service.starts) == (MONDAY - 900, MONDAY)
 

@@ -1,26 +1,29 @@
 """Aligns the abilities, needs and levels in a mission file to a single list of ability names."""
 
+import re
 from collections.abc import Sequence
 
 from allocenv.problems.missions.readers.records import AMOUNT_FIELDS, PARTS_PER_UNIT, MissionRecord
 from allocenv.problems.missions.readers.unknown_fields import looks_misspelt, suggestion_suffix
 from allocenv.problems.missions.readers.values import PositionalAmounts
-from allocenv.utils.files.headers import plain_name
 
 MAX_AMOUNT = 10**8  # the largest ability amount; keeps fleet totals well within an int32
 
 DEFAULT_ABILITY = "any"  # used if the file names no abilities
 ANYONE = "anyone"  # an extra ability that every entity has, for tasks that any one entity can do
 ROUNDING_TOLERANCE = 1e-6
+MAX_SYMBOL_LETTERS = 2  # case can matter in a symbol, such as mW or the driving licence C, but not in a word
+
+_WORD_BREAKS = re.compile(r"[\s_()\[\]-]+")
 
 
 def align_abilities(entities: Sequence[MissionRecord], tasks: Sequence[MissionRecord]) -> tuple[str, ...]:
     """Replace the records' abilities, needs and levels with lists in a common order, and return the ability names.
 
     Raises:
-        InputError: a name is misspelt, a list has the wrong length, or an amount is out of range.
+        InputError: a name is misspelt or ambiguous, a list has the wrong length, or an amount is out of range.
     """
-    _unify_spellings([*entities, *tasks])
+    _unify_spellings(entities, tasks)
     if not any("abilities" in entity.given_fields for entity in entities):
         _give_all_abilities(entities, tasks)
     entity_abilities = _entity_ability_names(entities)
@@ -39,6 +42,8 @@ def align_abilities(entities: Sequence[MissionRecord], tasks: Sequence[MissionRe
             _validate_names(task, field_name, entity_abilities, task_only_abilities)
             _align_amounts(task, field_name, names)
 
+        if task.is_break:
+            continue  # it needs its entity, whatever that can do
         if "needs" not in task.given_fields:
             task.values["needs"] = _default_needs(task["levels"])
         elif not any(task["needs"]):
@@ -73,18 +78,40 @@ def add_anyone_ability(
     return (*names, unique_name)
 
 
-def _unify_spellings(records: Sequence[MissionRecord]) -> None:
+def _unify_spellings(entities: Sequence[MissionRecord], tasks: Sequence[MissionRecord]) -> None:
     """Give each ability its first spelling. Spellings that occur together in one list remain different abilities."""
+    records = [*entities, *tasks]
     all_amounts = [record.values[name] for record in records for name in AMOUNT_FIELDS if record.values.get(name)]
     lists = dict.fromkeys(map(tuple, all_amounts))
-    distinct_names = {name for names in lists if len(set(map(plain_name, names))) < len(names) for name in names}
+    distinct_names = {name for names in lists if len(set(map(_plain_name, names))) < len(names) for name in names}
+    _validate_case_of_symbols(entities, distinct_names)
 
     first_spellings: dict[str, str] = {}
-    spelling_of = {name: first_spellings.setdefault(plain_name(name), name) for names in lists for name in names}
+    spelling_of = {name: first_spellings.setdefault(_plain_name(name), name) for names in lists for name in names}
     for amounts in all_amounts:
         items = [(name if name in distinct_names else spelling_of[name], amount) for name, amount in amounts.items()]
         amounts.clear()
         amounts.update(items)
+
+
+def _plain_name(name: str) -> str:
+    """Return what the spellings of an ability have in common. Its words stay apart, so A-12 is not A1-2."""
+    return _words(name).casefold()
+
+
+def _words(name: str) -> str:
+    return _WORD_BREAKS.sub(" ", name).strip()
+
+
+def _validate_case_of_symbols(entities: Sequence[MissionRecord], distinct_names: set[str]) -> None:
+    """Raise InputError if two entities have symbols that differ only in case. They may be one ability, or two."""
+    first_spellings: dict[str, str] = {}
+    for entity in entities:
+        for name in entity["abilities"] or ():
+            if sum(map(str.isalpha, name)) <= MAX_SYMBOL_LETTERS and name not in distinct_names:
+                first = first_spellings.setdefault(_plain_name(name), name)
+                if _words(first) != _words(name):
+                    raise entity.error("abilities", name, f"{first!r}, or a name that differs in more than its case")
 
 
 def _give_all_abilities(entities: Sequence[MissionRecord], tasks: Sequence[MissionRecord]) -> None:

@@ -67,7 +67,7 @@ TASK_FIELDS = {
     ),
     "levels": FieldSpec(parse_amounts, "only entities with at least this much of an ability count towards its need"),
     "value": FieldSpec(parse_amount, "its priority: higher is more valuable or urgent; default 1", 1.0),
-    "work": FieldSpec(parse_duration, "how long the team works there; default 1", 1.0),
+    "work": FieldSpec(parse_duration, "how long the team works there; 1 if no task gives it", 1.0),
     "x": FieldSpec(parse_number, "position; `lon` is also accepted", 0.0),
     "y": FieldSpec(parse_number, "position; `lat` is also accepted", 0.0),
     "time_window": FieldSpec(parse_window, "[from, to]: the work must start and end within it"),

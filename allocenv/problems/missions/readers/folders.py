@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.readers.mission import read_mission_file
+from allocenv.problems.missions.readers.positions import validate_no_breaks
 from allocenv.problems.missions.readers.tables import is_table
 from allocenv.problems.missions.readers.to_routing import to_routing_mission
 from allocenv.utils.errors import InputError
@@ -48,6 +49,7 @@ def read_missions(
     missions = []
     for paths, label in zip(all_paths, labels, strict=True):
         file = read_mission_file(paths.main, paths.tasks, carry)
+        validate_no_breaks(file)
         stated_settings = {name: value for name, value in file.settings.items() if isinstance(value, str | int | float)}
         override_notes = _override_notes(stated_settings, settings)
         file.settings.update(settings)

@@ -20,6 +20,7 @@ from allocenv.problems.missions.readers.fields import (
     TASK_FIELDS,
     FieldSpec,
 )
+from allocenv.problems.missions.readers.positions import settle_positions, validate_degrees
 from allocenv.problems.missions.readers.records import MissionFile, MissionRecord
 from allocenv.problems.missions.readers.tables import (
     ENTITY_TABLE,
@@ -33,9 +34,6 @@ from allocenv.problems.missions.readers.values import is_clock_time, parse_durat
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.io import read_text
 from allocenv.utils.limits import MISSION_PLACES, Limit, validate_size
-
-MAX_LONGITUDE = 180
-MAX_LATITUDE = 90
 
 
 def read_mission_file(
@@ -160,9 +158,10 @@ class _MissionParser:
     def finish(self, source: str, entities: list[MissionRecord], tasks: list[MissionRecord]) -> MissionFile:
         """Validate the records against each other, and return the mission."""
         records = [*entities, *tasks]
-        _validate_same_axes(records)
+        settle_positions(entities, tasks, has_matrix="travel_times" in self.settings)
         if self.settings.get("coordinates") == "lonlat":
-            _validate_geographic(records, needs_positions="travel_times" not in self.settings)
+            validate_degrees(records)
+        _validate_all_or_no_work(tasks)
 
         ability_names = align_abilities(entities, tasks)
         validate_carried(records, self.settings["carry"])
@@ -229,22 +228,10 @@ def _validate_unique_id(record: MissionRecord, earlier_records: Mapping[str, Mis
         raise record.error("id", record["id"], f"a unique id; {duplicate.where} has it too")
 
 
-def _validate_same_axes(records: Sequence[MissionRecord]) -> None:
-    """Raise InputError for a record with only one coordinate, unless all positions lie on a line."""
-    has_x = any("x" in record.given_fields for record in records)
-    has_y = any("y" in record.given_fields for record in records)
-    if not (has_x and has_y):
-        return
-
-    for record in records:
-        if ("x" in record.given_fields) != ("y" in record.given_fields):
-            given = {axis: record[axis] for axis in ("x", "y") if axis in record.given_fields}
-            raise record.error("x and y", given, "both of them")
-
-
-def _validate_geographic(records: Sequence[MissionRecord], needs_positions: bool) -> None:
-    for record in records:
-        if needs_positions and not {"x", "y"} <= record.given_fields:
-            raise record.error("lon and lat", None, "both, because (0, 0) is not a usable default")
-        if abs(record["x"]) > MAX_LONGITUDE or abs(record["y"]) > MAX_LATITUDE:
-            raise record.error("x and y", record.position, "a longitude from -180 to 180 and a latitude from -90 to 90")
+def _validate_all_or_no_work(tasks: Sequence[MissionRecord]) -> None:
+    """Raise InputError if only some tasks say how long they take. The default would be in no unit of theirs."""
+    has_work = ["work" in task.given_fields for task in tasks]
+    if any(has_work) and not all(has_work):
+        example = tasks[has_work.index(True)]
+        expected = f"a duration, since {example['id']} has one. Write 0 if it takes no time"
+        raise tasks[has_work.index(False)].error("work", None, expected)

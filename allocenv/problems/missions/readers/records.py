@@ -22,6 +22,7 @@ class MissionRecord:
     values: dict[str, Any]  # all field values, including defaults
     given_fields: set[str] = field(default_factory=set)  # the fields that the file sets explicitly
     carried_fields: dict[str, str] = field(default_factory=dict)  # unknown fields, passed through as text
+    is_break: bool = False  # a task that is done wherever its entity is; see `positions.py`
 
     def __getitem__(self, name: str) -> Any:
         return self.values[name]
@@ -29,6 +30,10 @@ class MissionRecord:
     @property
     def position(self) -> tuple[float, float]:
         return self["x"], self["y"]
+
+    @property
+    def has_position(self) -> bool:
+        return not self.given_fields.isdisjoint(("x", "y"))
 
     def error(self, name: str, value: object, expected: str) -> InputError:
         """Return an InputError for an invalid value in this record."""

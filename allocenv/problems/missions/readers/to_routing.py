@@ -92,6 +92,7 @@ def to_routing_mission(file: MissionFile, horizon: float | None = None, speed: f
         shift=shifts,
         precedences=_precedences(tasks),
         objective=settings.get("objective", "finish"),
+        breaks=tuple(index for index, task in enumerate(tasks) if task.is_break),
     )
     return RoutingMission(file, problem, tuple(entities), tuple(tasks), tuple(notes), origin)
 

@@ -6,20 +6,19 @@ from typing import Any
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.problems.missions.readers.mission import MAX_LATITUDE, MAX_LONGITUDE
+from allocenv.problems.missions.readers.positions import MAX_LATITUDE, MAX_LONGITUDE, missing_position, validate_degrees
 from allocenv.problems.missions.readers.records import MissionFile, MissionRecord
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, one_line
 from allocenv.utils.notes import Note, Weight
 
 EARTH_RADIUS_KM = 6371.0088
 ROAD_FACTOR = 1.3  # road / great-circle distance: 1.2 to 1.4 in most countries (Ballou et al., Transp. Res. A, 2002)
-GEOGRAPHIC_RATIO = 5.0  # points this many times farther from (0, 0) than from each other are assumed to be geographic
+GEOGRAPHIC_RATIO = 5.0  # points this many times farther from (0, 0) than from each other may be geographic
 
 # A speed above MAX_KM_PER_MINUTE is probably not per minute, and a time above MAX_HOURS is probably not in hours.
 MAX_KM_PER_MINUTE = 5.0
 MAX_HOURS = 48.0
 
-MAX_LISTED_IDS = 3
 BLOCK_ROWS = 64  # of the matrix are computed at once, so that the intermediate arrays stay small
 
 
@@ -34,14 +33,20 @@ def travel_matrix(
         entities: the file's entities in the order of the routing problem.
 
     Raises:
-        InputError: the matrix, the places or the speed are invalid.
+        InputError: the matrix, the places or the speed are invalid, or x and y may or may not be degrees.
     """
-    if "travel_times" not in settings:
-        return _from_coordinates(file, settings, [*file.tasks, *entities])
+    if "travel_times" in settings:
+        times = _from_matrix(file, np.asarray(settings["travel_times"]), entities)
+        unused = " and ".join(name for name in ("speed", "road_factor") if name in settings)
+        notes = [Note(f"{unused}: not used, since travel_times are given", Weight.SETTING)] if unused else []
+    else:
+        times, notes = _from_coordinates(file, settings, [*file.tasks, *entities])
 
-    unused = [name for name in ("speed", "road_factor") if name in settings]
-    notes = [Note(f"{' and '.join(unused)}: not used, since travel_times are given", Weight.SETTING)] if unused else []
-    return _from_matrix(file, np.array(settings["travel_times"]), entities), notes
+    if breaks := [index for index, task in enumerate(file.tasks) if task.is_break]:
+        times[breaks] = times[:, breaks] = 0.0
+        names = one_line(", ".join(file.tasks[index]["id"] for index in breaks), 60)
+        notes.append(Note(f"no position given for {names}: taken as a break, wherever its entity is", Weight.SETTING))
+    return times, notes
 
 
 def _from_matrix(file: MissionFile, matrix: Array, entities: Sequence[MissionRecord]) -> Array:
@@ -58,11 +63,9 @@ def _matrix_rows(file: MissionFile, n_rows: int) -> list[int]:
     records = file.records
     if any(record["place"] is not None for record in records):
         for record in records:
-            if record["place"] is None or record["place"] >= n_rows:
-                raise record.error(
-                    "place", record["place"], f"a row of travel_times, 0 to {n_rows - 1}, in every record"
-                )
-        return [record["place"] for record in records]
+            if not record.is_break and record["place"] >= n_rows:
+                raise record.error("place", record["place"], f"a row of travel_times, 0 to {n_rows - 1}")
+        return [0 if record.is_break else record["place"] for record in records]
 
     if n_rows != len(records):
         expected = (
@@ -83,18 +86,20 @@ def _from_coordinates(
     if not speed > 0:
         raise InputError(file.source, "speed", speed, "a number above 0")
 
+    _validate_groups_have_positions(file, settings)
+
     notes = []
     xy = np.array([record.position for record in records])
     is_geographic = settings.get("coordinates") == "lonlat"
-    if "coordinates" not in settings and _looks_geographic(xy):
-        is_geographic = True
-        text = (
-            "x and y look like longitudes and latitudes and are treated as such, with distances in km; "
-            'if they are not, add "coordinates": "plane" to the file'
+    if "coordinates" not in settings and _looks_geographic(xy[[record.has_position for record in records]]):
+        raise InputError.saying(
+            file.source,
+            "x and y may be degrees, or points on a plane. For degrees, call them lon and lat. For a plane, pass "
+            "--coordinates plane, or set the parameter `coordinates`",
         )
-        notes.append(Note(text, Weight.SETTING))
 
     if is_geographic:
+        validate_degrees(records)
         notes += _speed_notes(file, settings)
     distances = _great_circle_distances if is_geographic else _straight_distances
     road_factor = settings.get("road_factor", ROAD_FACTOR if is_geographic else 1.0)
@@ -102,7 +107,21 @@ def _from_coordinates(
     times = np.empty((len(xy), len(xy)))
     for start in range(0, len(xy), BLOCK_ROWS):
         times[start : start + BLOCK_ROWS] = distances(xy[start : start + BLOCK_ROWS], xy) * road_factor / speed
-    return times, notes + _position_notes(records)
+
+    if any(task.has_position for task in file.tasks) and not file.entities[0].has_position:
+        times[len(file.tasks) :] = times[:, len(file.tasks) :] = 0.0
+        notes.append(Note("no positions given for the entities: each starts at its first task", Weight.SETTING))
+    return times, notes
+
+
+def _validate_groups_have_positions(file: MissionFile, settings: Mapping[str, Any]) -> None:
+    """Raise InputError if only the entities have positions, or if they must return without having any."""
+    entity = file.entities[0]
+    for task in file.tasks:
+        if entity.has_position and not (task.has_position or task.is_break):
+            raise missing_position(task, f"since {entity['id']} has a position")
+        if task.has_position and not entity.has_position and settings.get("return_home"):
+            raise missing_position(entity, "since it has to return there")
 
 
 def _speed_notes(file: MissionFile, settings: Mapping[str, Any]) -> list[Note]:
@@ -117,20 +136,11 @@ def _speed_notes(file: MissionFile, settings: Mapping[str, Any]) -> list[Note]:
     return []
 
 
-def _position_notes(records: Sequence[MissionRecord]) -> list[Note]:
-    """Return a note if some, but not all, records have no position."""
-    ids = [record["id"] for record in records if "x" not in record.given_fields]
-    if len(ids) in (0, len(records)):
-        return []
-
-    listed = ", ".join(ids[:MAX_LISTED_IDS])
-    if len(ids) > MAX_LISTED_IDS:
-        listed += f" and {len(ids) - MAX_LISTED_IDS} more"
-    return [Note(f"no x and y given for {listed}: assumed to be at (0, 0)", Weight.SETTING)]
-
-
 def _looks_geographic(xy: Array) -> bool:
     """Return whether the points are valid degrees, mostly fractional, close together and far from (0, 0)."""
+    if len(xy) == 0:
+        return False
+
     in_range = (np.abs(xy) <= (MAX_LONGITUDE, MAX_LATITUDE)).all()
     mostly_fractional = (xy != np.rint(xy)).any(axis=1).mean() > 0.5
 

@@ -102,6 +102,7 @@ def anneal(
     stop: Callable[[], bool] = never,
     starts: Sequence[Schedule | None] = (),
     swap_seconds: float = 0.0,
+    data: ProblemData | None = None,
 ) -> SearchResult:
     """Return the best schedule found.
 
@@ -114,9 +115,10 @@ def anneal(
         stop: a callback; the search ends once it returns True.
         starts: valid schedules, of which the search starts from the best. The result is at least as good.
         swap_seconds: the further time limit for a last pass that swaps served tasks for more valuable ones.
+        data: the `problem_data`, if several searches share it.
     """
     start_time = clock.now()
-    search = _Search(problem, seed)
+    search = _Search(problem, problem_data(problem) if data is None else data, seed)
     for start in filter(None, starts):
         search.offer(start, problem.precedences)
     cycle_length = CYCLE_ITERATIONS_PER_TASK * problem.n_tasks if max_iterations is None else max_iterations
@@ -162,8 +164,8 @@ def anneal(
 class _Search:
     """The state of one search. It starts with a greedy schedule."""
 
-    def __init__(self, problem: Routing, seed: int) -> None:
-        self.data = problem_data(problem)
+    def __init__(self, problem: Routing, data: ProblemData, seed: int) -> None:
+        self.data = data
         self.n_iterations = 0
 
         n_tasks, n_skills = problem.need.shape

@@ -1,10 +1,15 @@
 """An upper bound on the value that any schedule can serve."""
 
+from typing import TYPE_CHECKING
+
 import numpy as np
 
 from allocenv.core import Array
 from allocenv.core.solving.mip import run_milp
 from allocenv.problems.missions.routing.model import TOLERANCE, Routing
+
+if TYPE_CHECKING:
+    from scipy.sparse import csr_array
 
 MILP_SECONDS = 0.2
 
@@ -48,11 +53,10 @@ def max_served_value(problem: Routing) -> float:
 
 def _min_travel_times(problem: Routing) -> Array:
     """Return the shortest travel time to each task from any other place, [T]."""
-    travel = problem.travel_times[:, : problem.n_tasks].copy()
-    tasks = np.arange(problem.n_tasks)
-    travel[tasks, tasks] = np.inf
+    counts = ~np.eye(len(problem.travel_times), problem.n_tasks, dtype=np.bool_)
+    counts[list(problem.breaks)] = False
 
-    min_travel: Array = travel.min(axis=0)
+    min_travel: Array = problem.travel_times[:, : problem.n_tasks].min(axis=0, initial=np.inf, where=counts)
     return min_travel
 
 
@@ -65,10 +69,10 @@ def _skill_capacities(problem: Routing) -> Array:
     return np.array([available_time[ability > 0] @ ability[ability > 0] for ability in problem.ability.T])
 
 
-def _precedence_matrix(problem: Routing) -> Array:
+def _precedence_matrix(problem: Routing) -> "csr_array":
     """Return the rows of `served[second] - served[first] <= 0`."""
-    matrix = np.zeros((len(problem.precedences), problem.n_tasks))
-    for i, (first, second) in enumerate(problem.precedences):
-        matrix[i, first] = -1.0
-        matrix[i, second] = 1.0
-    return matrix
+    from scipy.sparse import csr_array
+
+    n_rows = len(problem.precedences)
+    cells = np.repeat(np.arange(n_rows), 2), np.ravel(problem.precedences)
+    return csr_array((np.tile([-1.0, 1.0], n_rows), cells), shape=(n_rows, problem.n_tasks))

@@ -32,11 +32,12 @@ class ObjectiveWeights(NamedTuple):
 
 @by_address
 class ProblemData(NamedTuple):
-    """The read-only arrays of a search."""
+    """The read-only arrays of a problem, which all its searches share."""
 
     # Times
-    travel: Array  # [T + M, T]  from each place to each task
-    return_time: Array  # [M, T]  from each task to the entity's depot; 0 if entities need not return
+    travel: Array  # [T + M, T + M]  the problem's own matrix, which is too large to copy
+    return_time: Array  # [M, T + M]  from each place to the entity's depot; 0 if entities need not return
+    is_break: BoolArray  # [T]
     shift_start: Array  # [M]
     duration: Array  # [T]
     earliest_start: Array  # [T]
@@ -70,10 +71,12 @@ def problem_data(problem: Routing) -> ProblemData:
     n_tasks = problem.n_tasks
     n_entities = problem.n_entities
     is_candidate, needs_no_team = _candidates(problem)
+    ways_home = problem.travel_times[:, n_tasks:].T
 
     return ProblemData(
-        travel=problem.travel_times[:, :n_tasks].copy(),
-        return_time=problem.return_times,
+        travel=problem.kernel_travel_times,
+        return_time=ways_home.copy() if problem.return_home else np.zeros(ways_home.shape),
+        is_break=problem.is_break,
         shift_start=problem.shift_start.copy(),
         duration=problem.duration.copy(),
         earliest_start=problem.earliest_start.copy(),
@@ -133,16 +136,22 @@ def _with_finite_travel(problem: Routing) -> Routing:
         return problem
 
     last_release = max(problem.earliest_start.max(), problem.shift_start.max())
-    longest_day = last_release + problem.duration.sum() + (problem.n_tasks + 1) * times[exists].max(initial=1.0)
+    longest_day = last_release + problem.duration.sum() + (problem.n_tasks + 1) * times.max(initial=1.0, where=exists)
     shift = np.minimum(problem.shift, longest_day)
     return replace(problem, shift=shift, travel_times=np.where(exists, times, 2 * longest_day))
 
 
 def _neighbours(problem: Routing) -> LongArray:
-    one_way = problem.travel_times[: problem.n_tasks, : problem.n_tasks]
-    round_trips = one_way + one_way.T
-    np.fill_diagonal(round_trips, -1.0)
-    return np.array([np.argsort(row, kind="stable")[:MAX_NEIGHBOURS] for row in round_trips])
+    """Return `ProblemData.neighbours`. Sorting one row at a time needs no second matrix."""
+    n_tasks = problem.n_tasks
+    one_way = problem.travel_times[:n_tasks, :n_tasks]
+
+    neighbours = np.empty((n_tasks, min(n_tasks, MAX_NEIGHBOURS)), np.int64)
+    for task in range(n_tasks):
+        round_trips = np.where(problem.is_break, np.inf, one_way[task] + one_way[:, task])
+        round_trips[task] = -1.0
+        neighbours[task] = np.argsort(round_trips, kind="stable")[:MAX_NEIGHBOURS]
+    return neighbours
 
 
 def _candidates(problem: Routing) -> tuple[BoolArray, BoolArray]:

@@ -19,7 +19,7 @@ from allocenv.problems.missions.routing.model import NO_TASK, Routing, with_tole
 class DispatchData(NamedTuple):
     """A routing problem in the form that these kernels take."""
 
-    travel: Array  # [T + M, T]  from each place to each task
+    travel: Array  # [T + M, T or more]  from each place to each task
     ability: LongArray  # [M, K]
     price: Array  # [M]  the entity's cost per task, converted into time
     need: LongArray  # [T, K]
@@ -51,7 +51,7 @@ def make_layout(problem: Routing) -> DispatchData:
     latest_start = np.minimum(problem.latest_end, shift_end - return_times) - problem.duration
 
     return DispatchData(
-        travel=problem.travel_times[:, : problem.n_tasks].copy(),
+        travel=problem.kernel_travel_times,
         ability=problem.ability.copy(),
         price=entity_prices(problem),
         need=problem.need.copy(),

@@ -9,7 +9,7 @@ from allocenv.jit.indices import as_index
 from allocenv.problems.missions.routing.data import ProblemData
 from allocenv.problems.missions.routing.draws import uniform
 from allocenv.problems.missions.routing.model import NO_TASK
-from allocenv.problems.missions.routing.solution import LEFT_OUT, WorkingSchedule, update_times
+from allocenv.problems.missions.routing.solution import LEFT_OUT, WorkingSchedule, latest_last_start, update_times
 from allocenv.problems.missions.routing.team_selection import select_team
 
 # The entities that can arrive first are not always the best team, so candidates are skipped at this multiple of the
@@ -219,25 +219,32 @@ def _evaluate_visit(
 ) -> None:
     """Write the entity's arrival time, start limit and costs for visiting the task at this index of its route."""
     if index > 0:
-        previous_place = solution.route[entity, index - 1]
-        free_at = solution.start[previous_place] + data.duration[previous_place]
+        previous_task = solution.route[entity, index - 1]
+        previous_place = solution.place[previous_task]
+        free_at = solution.start[previous_task] + data.duration[previous_task]
     else:
         previous_place = solution.order.size + entity  # its depot
         free_at = data.shift_start[entity]
+    place = previous_place if data.is_break[task] else task
 
     # The leg from the task onwards replaces the leg from the previous place.
     if index == solution.route_length[entity]:
-        onward_leg = data.return_time[entity, task]
+        onward_leg = data.return_time[entity, place]
         replaced_leg = data.return_time[entity, previous_place] if index > 0 else 0.0
-        start_limit = data.latest_last_start[entity, task]
+        start_limit = latest_last_start(data, entity, task, place)
         solution.tail_after[entity] = onward_leg
         solution.done_without[entity] = free_at + replaced_leg
     else:
         next_task = solution.route[entity, index]
-        onward_leg = data.travel[task, next_task]
-        replaced_leg = data.travel[previous_place, next_task]
-        start_limit = solution.latest_start[next_task] - onward_leg - data.duration[task]
-        solution.tail_after[entity] = onward_leg + solution.tail[next_task]
+        if data.is_break[next_task]:
+            onward_leg, replaced_leg, latest_end = _legs_after_breaks(data, solution, entity, index, place)
+            solution.tail_after[entity] = onward_leg - replaced_leg + solution.tail[next_task]
+        else:
+            onward_leg = data.travel[place, next_task]
+            replaced_leg = data.travel[previous_place, next_task]
+            latest_end = solution.latest_start[next_task] - onward_leg
+            solution.tail_after[entity] = onward_leg + solution.tail[next_task]
+        start_limit = latest_end - data.duration[task]
         solution.done_without[entity] = solution.start[next_task] + solution.tail[next_task]
 
     inward_leg = data.travel[previous_place, task]
@@ -245,3 +252,47 @@ def _evaluate_visit(
     solution.arrival[entity] = free_at + inward_leg
     solution.start_limit[entity] = min(start_limit, data.latest_start[task])
     solution.detour_cost[entity] = travel_weight * detour + data.entity_price[entity]
+
+
+@kernel
+def _legs_after_breaks(
+    data: ProblemData, solution: WorkingSchedule, entity: int, index: int, place: int
+) -> tuple[float, float, float]:
+    """Work out what follows if the breaks from this index of the entity's route on are taken at a new place.
+
+    Returns:
+        The leg that then follows the breaks, the leg that it replaces, and the latest time by which the entity must be
+        ready for the first break; -inf if the new leg is too long in any case.
+    """
+    last_index = index
+    while last_index + 1 < solution.route_length[entity] and data.is_break[solution.route[entity, last_index + 1]]:
+        last_index += 1
+    last_break = solution.route[entity, last_index]
+
+    if last_index + 1 == solution.route_length[entity]:
+        new_leg = data.return_time[entity, place]
+        old_leg = data.return_time[entity, solution.place[last_break]]
+        latest = latest_last_start(data, entity, last_break, place) + data.duration[last_break]
+    else:
+        next_task = solution.route[entity, last_index + 1]
+        new_leg = data.travel[place, next_task]
+        old_leg = data.travel[solution.place[last_break], next_task]
+        latest = solution.latest_start[next_task] - new_leg
+
+    for i in range(last_index, index - 1, -1):
+        task = solution.route[entity, i]
+        latest = min(latest - data.duration[task], _latest_start_for_successors(data, solution, task))
+        if latest < solution.start[task]:
+            return new_leg, old_leg, -np.inf
+    return new_leg, old_leg, latest
+
+
+@kernel
+def _latest_start_for_successors(data: ProblemData, solution: WorkingSchedule, task: int) -> float:
+    """Return the latest start that the task's own deadline and its successors allow, whatever its route is."""
+    latest: float = data.latest_start[task]
+    for i in range(data.successors.shape[1]):
+        successor = data.successors[task, i]
+        if successor != NO_TASK and solution.position[successor] != LEFT_OUT:
+            latest = min(latest, solution.latest_start[successor] - data.duration[task])
+    return latest

@@ -9,13 +9,14 @@ the depot of entity m.
   HeteroMRTA: Dai et al., RA-L 2025).
 - Mission files add optional values, costs, time windows, shifts, precedences and explicit travel times.
 - A required entity is modelled as a skill: a task that Ben must do needs one unit of the skill "is Ben".
+- A break has no place of its own. Its one entity takes it where it is, and leaves from there for its next task.
 - Teams have no redundant members, and a task that no team can serve in time is left out.
 - DCMRTA's waiting limit (10 time units) is not enforced: plans are made in advance, so an entity that would wait too
   long leaves later instead.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from graphlib import TopologicalSorter
 from heapq import heappop, heappush
@@ -54,6 +55,8 @@ class Routing:
     travel_times: Array  # [T + M, T + M]  between places; inf if there is no direct route
     return_home: bool  # entities end their day at their depot, not at their last task
     objective: Objective
+    # The tasks without a place, whose travel times are 0. Only the search knows them, and the environment does not.
+    breaks: tuple[int, ...] = field(default=(), compare=False)
 
     @classmethod
     def create(
@@ -74,6 +77,7 @@ class Routing:
         shift: ArrayLike = (0.0, np.inf),
         precedences: tuple[Precedence, ...] = (),
         objective: Objective = "finish",
+        breaks: tuple[int, ...] = (),
     ) -> "Routing":
         """Return a problem with these fields, broadcast to their shapes.
 
@@ -105,6 +109,7 @@ class Routing:
             travel_times=travel_times,
             return_home=return_home,
             objective=objective,
+            breaks=breaks,
         )
 
     @property
@@ -130,6 +135,27 @@ class Routing:
         """The latest end of each entity's day, [M]."""
         return self.shift[:, 1]
 
+    @property
+    def kernel_travel_times(self) -> Array:
+        """The `travel_times` in the layout that kernels take. They are copied only if they have another."""
+        return np.require(self.travel_times, np.float64, ["C", "W"])
+
+    @cached_property
+    def is_break(self) -> BoolArray:
+        """Whether each task is one of the `breaks`, [T]."""
+        return np.isin(np.arange(self.n_tasks), self.breaks)
+
+    def places_along(self, entity: int, route: Sequence[int]) -> list[int]:
+        """Return where an entity is at first, and at each task of its route."""
+        places = [self.n_tasks + entity]
+        for task in route:
+            places.append(places[-1] if self.is_break[task] else task)
+        return places
+
+    def time_home(self, entity: int, place: int) -> float:
+        """Return the travel time from a place to an entity's depot; 0 if entities need not return."""
+        return float(self.travel_times[place, self.n_tasks + entity]) if self.return_home else 0.0
+
     @cached_property
     def return_times(self) -> Array:
         """The travel time from each task to each entity's depot, [M, T]; 0 if entities need not return."""
@@ -141,7 +167,7 @@ class Routing:
     def mean_travel_to(self) -> Array:
         """The mean travel time from all places to each task, [T]. A missing route counts as 0."""
         travel = self.travel_times[:, : self.n_tasks]
-        mean_travel: Array = np.where(np.isfinite(travel), travel, 0.0).mean(axis=0)
+        mean_travel: Array = travel.sum(axis=0, where=np.isfinite(travel)) / len(travel)
         return mean_travel
 
     @cached_property

@@ -35,10 +35,10 @@ def evaluate(data: ProblemData, solution: WorkingSchedule, out: Array) -> None:
         for index in range(solution.route_length[entity]):
             task = solution.route[entity, index]
             time += data.entity_price[entity] + data.travel_weight * data.travel[place, task]
-            place = task
-        if place < n_tasks:
+            place = solution.place[task]
+        if solution.route_length[entity] > 0:
             time += data.travel_weight * data.return_time[entity, place]
-            total_return += solution.start[place] + data.duration[place] + data.return_time[entity, place]
+            total_return += solution.free_at[entity] + data.return_time[entity, place]
 
     lost_value = 0.0
     total_end = 0.0

@@ -5,9 +5,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from functools import partial
 
-from allocenv.core.solving.clock import is_counted
+from allocenv.core.solving import clock
 from allocenv.core.solving.solver import never
 from allocenv.problems.missions.routing.annealing import anneal
+from allocenv.problems.missions.routing.data import problem_data
 from allocenv.problems.missions.routing.model import Routing, Schedule
 from allocenv.utils.errors import UserError
 from allocenv.utils.processes.cores import usable_cores
@@ -41,10 +42,14 @@ def plan_routing(
     if not seconds > 0:
         raise UserError(f"Expected a positive time limit, got {seconds} s.")
 
-    if is_counted():
+    if clock.is_counted():
         workers = 1  # several threads would advance the counted clock in an unpredictable order
     n_workers = workers or usable_cores()
-    search = partial(anneal, stop=stop, starts=starts, swap_seconds=max(SWAP_FRACTION * seconds, MIN_SWAP_SECONDS))
+    swap_seconds = max(SWAP_FRACTION * seconds, MIN_SWAP_SECONDS)
+
+    start_time = clock.now()
+    search = partial(anneal, stop=stop, starts=starts, swap_seconds=swap_seconds, data=problem_data(problem))
+    seconds -= clock.now() - start_time
 
     with ThreadPoolExecutor(n_workers) as pool:
         # The context carries the choice of clock into the threads.

@@ -36,6 +36,7 @@ class WorkingSchedule(NamedTuple):
     route: Annotated[LongArray, "M T"]
     route_length: Annotated[LongArray, "M"]
     route_index: Annotated[LongArray, "T W"]  # where the task is in the route of each member
+    place: Annotated[LongArray, "T"]  # the task itself or, for a break, the place where its entity is
     free_at: Annotated[Array, "M"]  # when the entity ends its last task
     start: Annotated[Array, "T"]
     latest_start: Annotated[Array, "T"]  # the latest start that keeps all later tasks on time
@@ -132,7 +133,8 @@ def _forward_pass(data: ProblemData, solution: WorkingSchedule) -> None:
         for j in range(solution.team_size[task]):
             entity = solution.team[task, j]
             index = solution.route_length[entity]
-            previous_place = solution.route[entity, index - 1] if index > 0 else n_tasks + entity
+            previous_place = solution.place[solution.route[entity, index - 1]] if index > 0 else n_tasks + entity
+            solution.place[task] = previous_place if data.is_break[task] else task
             start = max(start, solution.free_at[entity] + data.travel[previous_place, task])
             solution.route[entity, index] = task
             solution.route_index[task, j] = index
@@ -149,6 +151,7 @@ def _backward_pass(data: ProblemData, solution: WorkingSchedule) -> None:
     solution.makespan[0] = 0.0
     for position in range(solution.n_served[0] - 1, -1, -1):
         task = solution.order[position]
+        place = solution.place[task]
         duration = data.duration[task]
         latest_start = data.latest_start[task]
         tail_after = 0.0
@@ -157,11 +160,11 @@ def _backward_pass(data: ProblemData, solution: WorkingSchedule) -> None:
             entity = solution.team[task, j]
             next_index = solution.route_index[task, j] + 1
             if next_index == solution.route_length[entity]:
-                latest_start = min(latest_start, data.latest_last_start[entity, task])
-                tail_after = max(tail_after, data.return_time[entity, task])
+                latest_start = min(latest_start, latest_last_start(data, entity, task, place))
+                tail_after = max(tail_after, data.return_time[entity, place])
             else:
                 next_task = solution.route[entity, next_index]
-                travel = data.travel[task, next_task]
+                travel = data.travel[place, next_task]
                 latest_start = min(latest_start, solution.latest_start[next_task] - travel - duration)
                 tail_after = max(tail_after, travel + solution.tail[next_task])
 
@@ -176,6 +179,15 @@ def _backward_pass(data: ProblemData, solution: WorkingSchedule) -> None:
         solution.latest_start[task] = latest_start
         solution.tail[task] = duration + tail_after
         solution.makespan[0] = max(solution.makespan[0], solution.start[task] + solution.tail[task])
+
+
+@kernel
+def latest_last_start(data: ProblemData, entity: int, task: int, place: int) -> float:
+    """Return the latest start of a task that is done at this place, and is the last of the entity's route."""
+    start: float = data.latest_last_start[entity, task]
+    if data.is_break[task]:
+        start -= data.return_time[entity, place]
+    return start
 
 
 @kernel

@@ -19,7 +19,7 @@ def best_rule_schedule(routing: Routing, search_seconds: float) -> Schedule | No
     """Return the best schedule of those priority rules that a search of this length has time for; None if of none."""
     episode_seconds = SECONDS_PER_TRIPLE * routing.n_tasks**2 * routing.n_entities
     n_rules = int(min(TIME_FRACTION * search_seconds / episode_seconds, len(RULES)))
-    if n_rules <= 0:
+    if n_rules <= 0 or routing.breaks:  # the rules play in the environment, which has no breaks
         return None
 
     problem = Missions(source=(MissionInstance(routing),))

@@ -112,3 +112,19 @@ def test_similar_needs_that_nobody_has_are_not_typos_of_each_other(tmp_path):
     file = read_mission_file(*csv_files(tmp_path, "abilities\nelectric\n", "needs\ngas_a\ngas_b\n"))
 
     assert file.abilities == ("electric", "gas_a", "gas_b")
+
+
+def abilities_of(folder, first, second):
+    (folder / "people.csv").write_text(f"id,abilities\nAna,{first}\nBen,{second}\n")
+    (folder / "jobs.csv").write_text(f"id,needs\nweld,{first}\n")
+    return read_mission_file(folder / "people.csv", folder / "jobs.csv").abilities
+
+
+def test_a_hyphen_in_an_ability_is_a_space(tmp_path):
+    assert abilities_of(tmp_path, "A-12", "A1-2") == ("A-12", "A1-2")
+    assert abilities_of(tmp_path, "First-Aid", "first aid") == ("First-Aid",)
+
+
+def test_symbols_that_differ_only_in_case_are_refused(tmp_path):
+    with pytest.raises(InputError, match="line 3, abilities: found 'mW', expected 'MW'"):
+        abilities_of(tmp_path, "MW", "mW")
