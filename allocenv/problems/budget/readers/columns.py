@@ -34,7 +34,9 @@ VERL_REWARD_COLUMN = "score"
 VERL_ACCURACY_COLUMN = "acc"  # correctness alone, without any penalties
 TRL_COLUMNS = ("step", "prompt", "completion", "advantage")  # its other columns are the reward functions
 
-CORRECTNESS_PATTERN = re.compile("accura|(?<![a-z])acc(?![a-z])|correct|success|solved|passed", re.IGNORECASE)
+CORRECTNESS_PATTERN = re.compile(
+    "accura|(?<![a-z])acc(?![a-z])|correct(?![ _-]?(answer|solution))|success|solved|passed", re.IGNORECASE
+)
 
 
 class LogHeader(NamedTuple):
@@ -122,7 +124,7 @@ def _trl_reward_functions(columns: Sequence[str], column_of: Mapping[str, str]) 
 
 
 def reward_column_notes(source: str, headers: Sequence[LogHeader]) -> list[Note]:
-    """Return a note for the user if the log has several columns that could measure success.
+    """Return a note for the user if success is read from verl's `acc`, and not from the reward.
 
     Raises:
         InputError: only some lines have an `acc` column, so it would be mixed with other rewards.
@@ -137,19 +139,16 @@ def reward_column_notes(source: str, headers: Sequence[LogHeader]) -> list[Note]
         text = f"Success is read from the column {VERL_ACCURACY_COLUMN}; --columns reward=NAME chooses another."
         return [Note(text, Weight.DETAIL)]
 
-    unused_columns: set[str] = set()
-    for header in headers:
-        unused_columns |= set(header.columns) - {*header.column_of.values(), *header.reward_terms}
+    return []
 
-    candidates = sorted(column for column in unused_columns if CORRECTNESS_PATTERN.search(column))
-    if not reward_columns or not candidates:
+
+def correctness_columns(header: LogHeader) -> list[str]:
+    """Return the columns that are not read, although their names suggest that they say which rollouts are correct."""
+    if header.column_of.get("reward", VERL_ACCURACY_COLUMN) == VERL_ACCURACY_COLUMN:
         return []
 
-    text = (
-        f"success is read from the column {min(reward_columns)}. If that includes terms for length or format, "
-        f"use correctness alone: --columns reward={' or '.join(map(command_line, candidates))}."
-    )
-    return [Note(text, Weight.CAUTION)]
+    used_columns = {*header.column_of.values(), *header.reward_terms}
+    return [column for column in header.columns if column not in used_columns and CORRECTNESS_PATTERN.search(column)]
 
 
 def _outcomes(column_of: Mapping[str, str]) -> set[str]:

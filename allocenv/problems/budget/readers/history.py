@@ -55,6 +55,7 @@ from allocenv.problems.budget.readers.rows import (
     read_numbers,
     read_questions,
     read_rewards,
+    validate_reward_is_correctness,
 )
 from allocenv.problems.budget.readers.turns import with_turns_joined
 from allocenv.problems.budget.readers.visits import Visits, add_up
@@ -243,6 +244,8 @@ class _HistoryReader:
 
         is_group = "rollouts" in header.column_of
         outcome, n_rollouts = self._read_groups(table, header) if is_group else (read_rewards(table, header), 1)
+        if "reward" not in self.overrides:
+            validate_reward_is_correctness(table, header, outcome)
         is_scored = ~np.isnan(outcome)
         self.grader_check.validate(table.select(is_scored), question[is_scored], step[is_scored])
 

@@ -11,10 +11,12 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.problems.budget.readers.columns import LogHeader
+from allocenv.problems.budget.readers.columns import LogHeader, correctness_columns
 from allocenv.problems.budget.readers.questions import DETAIL_COLUMNS, Details, QuestionFields
+from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.columns import EMPTY_CELLS, Column, Table, distinct_rows, to_number, truth_value
+from allocenv.utils.files.numbers import plain_number
 
 MAX_MAGNITUDE = 10**12  # the largest absolute value accepted in any field
 PASS_RATE_TOLERANCE = 0.005  # pass rates have at least two decimals
@@ -112,6 +114,32 @@ def read_rewards(table: Table, header: LogHeader) -> Array:
     expected = "true or false for one rollout, or a rollouts column with the group size"
     table.validate(header.column_of["correct"], np.isnan(rewards) | (rewards == 0) | (rewards == 1), expected)
     return rewards
+
+
+def validate_reward_is_correctness(table: Table, header: LogHeader, rewards: Array) -> None:
+    """Raise InputError if a column of correctness tells the rollouts apart in another way than their rewards [R] do.
+
+    The reward then includes something else, such as a term for the format, and only the user knows which to go by.
+    """
+    for name in correctness_columns(header):
+        correctness = table.columns[name].convert(_correctness_in, np.float64)
+        is_known = ~np.isnan(correctness) & ~np.isnan(rewards)
+        if not np.array_equal(_levels(correctness[is_known]), _levels(rewards[is_known])):
+            reward = header.column_of["reward"]
+            options = [command_line(f"reward={column}") for column in (name, reward)]
+            statement = f"the columns {reward} and {name} disagree, so the reward may include length or format"
+            advice = f"To go by correctness, pass --columns {options[0]}; to go by the reward, --columns {options[1]}"
+            raise InputError.saying(table.source, f"{statement}. {advice}", field="reward")
+
+
+def _correctness_in(cell: object) -> float:
+    truth = truth_value(cell)
+    return to_number(plain_number(str(cell))) if truth is None else float(truth)
+
+
+def _levels(numbers: Array) -> LongArray:
+    """Return the rank of each number among the distinct ones, so that 0 and 1 equal -1 and 1."""
+    return np.unique(numbers, return_inverse=True)[1]
 
 
 def _sum_of_terms(table: Table, header: LogHeader) -> Array:
