@@ -32,3 +32,37 @@ def _makes_room(cluster: Cluster, places: Places, vm: int, pm: int, victims: tup
 
     successors = (reference.with_move(places, mover, target, variant) for target, variant in moves if target != pm)
     return any(_makes_room(cluster, successor, vm, pm, victims[1:]) for successor in successors)
+
+
+def greedy_targets(machines, size, cores):
+    """Return the target of each move of the greedy rule for one waiting VM, given the cores of each machine's VMs."""
+    free = [cores - sum(sizes) for sizes in machines]
+    stuck_sizes = set()
+
+    def tightest(room, vm, source=None):
+        fitting = [pm for pm in range(len(room)) if room[pm] >= vm and pm != source]
+        return min(fitting, key=room.__getitem__, default=None)
+
+    def victims_on(pm):
+        candidates = [vm for vm in machines[pm] if vm not in stuck_sizes]
+        victims = []
+        while candidates and (missing := size - free[pm] - sum(victims)) > 0:
+            victims.append(max(candidates, key=lambda vm: (min(vm, missing), -vm)))
+            candidates.remove(victims[-1])
+        return victims if free[pm] + sum(victims) >= size else []
+
+    if tightest(free, size) is not None:
+        return [tightest(free, size)]
+
+    for pm in sorted(filter(victims_on, range(len(machines))), key=lambda pm: (len(victims_on(pm)), -free[pm])):
+        room, targets = list(free), []
+        for victim in victims_on(pm):
+            if (target := tightest(room, victim, pm)) is None:
+                stuck_sizes.add(victim)
+                break
+            room[target] -= victim
+            targets.append(target)
+        else:
+            if targets:
+                return [*targets, pm]
+    return []

@@ -12,7 +12,7 @@ from allocenv.agents.solvers.portfolio import default_portfolio, portfolio_with
 from allocenv.core import IntArray
 from allocenv.core.solving import clock
 from allocenv.core.solving.solver import Solution, SolverOptions, SolverSpec
-from allocenv.planner import PlanResult, run_portfolio
+from allocenv.planner import OutOfTimeError, PlanResult, run_portfolio
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.pending import is_placeholder, place_waiting_last, placeholder_mask
 from allocenv.problems.vm.problem import VMRescheduling
@@ -24,6 +24,7 @@ from allocenv.problems.vm.solvers.exact.vm_classes import is_small
 from allocenv.problems.vm.solvers.ordering import order_moves
 from allocenv.problems.vm.solvers.packing.reachable import REACHABLE_TIME_FRACTION, search_reachable
 from allocenv.problems.vm.solvers.packing.savings import SavingsPlan
+from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS
 from allocenv.tools.vm.plan.transfers import (
     MIN_GAIN,
     Transfer,
@@ -122,7 +123,12 @@ class PortfolioSearch:
 
         shortening_seconds = SHORTENING_FRACTION * seconds if problem.places_vms else 0.0
         solvers = self._choose_solvers(problem, cluster, seconds, shorten_exactly)
-        result = run_portfolio(problem, cluster, solvers, seconds - shortening_seconds, seed, listener=report)
+        try:
+            result = run_portfolio(problem, cluster, solvers, seconds - shortening_seconds, seed, listener=report)
+        except OutOfTimeError:
+            if not problem.places_vms:
+                raise
+            result = _greedy_placement(problem, cluster)
 
         transfers = to_transfers(moves_of(problem, result.solution.actions))
         transfers = place_waiting_last(cluster, drop_useless(cluster, problem.compiled_objective, transfers))
@@ -146,6 +152,12 @@ class PortfolioSearch:
         if problem.goal is None and (problem.move_price == 0 or problem.objective == "empty"):
             solvers["counting"] = SolverSpec(_counting_bound, "quick")
         return solvers
+
+
+def _greedy_placement(problem: VMRescheduling, cluster: Cluster) -> PlanResult:
+    """Return the plan for waiting VMs that is made however short the time limit is."""
+    solution = PENDING_SOLVERS["ejection"].solver(problem, cluster, SolverOptions(0.0, np.random.default_rng(0)))
+    return PlanResult(solution, start=objective_of(cluster, problem.compiled_objective), out_of_time=True)
 
 
 def solution_without_actions(objective: float = 0.0) -> Solution:

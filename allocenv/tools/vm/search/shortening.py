@@ -13,7 +13,8 @@ from allocenv.problems.vm.reward.objective import CompiledObjective
 from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, HOME_VARIANT, VARIANT, Layout, build_layout, copy_layout
 from allocenv.problems.vm.solvers.moves import apply_move, is_legal, leave_gain
 from allocenv.problems.vm.solvers.ordering import order_on_layout
-from allocenv.problems.vm.solvers.packing.ejection import allocate_scratch, place_in_order
+from allocenv.problems.vm.solvers.packing.chains import allocate_scratch
+from allocenv.problems.vm.solvers.packing.ejection import place_in_order
 
 DEFAULT_ITERATIONS = 200
 MAX_PLAN_LENGTH = 600  # ordering the moves takes cubic time, and the iterations would hardly change a longer plan

@@ -2,22 +2,21 @@
 
 For each waiting VM, the most important first, it finds the machine from which the fewest VMs must leave, all of which
 find room elsewhere. A victim may in turn eject one VM (ejection chains: Glover, Discrete Applied Mathematics 65, 1996).
-`room.py` places more VMs, with more moves.
+`room.py` places more VMs, with more moves. The result is never worse than that of the greedy rule in `evictions.py`.
 
 A VM that fits takes one pass over the machines. For any other, the machines that lack least are tried first. Each
 victim takes another pass, so the larger the cluster is, the fewer sets of victims are tried.
 """
 
-from typing import NamedTuple
+import math
 
 import numpy as np
 
-from allocenv.core import Array, IntArray, LongArray
+from allocenv.core import IntArray, LongArray
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.core.solving import clock
-from allocenv.jit import by_address, kernel
+from allocenv.jit import kernel
 from allocenv.problems.vm.cluster.cluster import Cluster, Move
-from allocenv.problems.vm.model import NO_VARIANT
 from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.reward.objective import CompiledObjective
 from allocenv.problems.vm.solvers.layout import (
@@ -31,24 +30,29 @@ from allocenv.problems.vm.solvers.layout import (
     VARIANT,
     Layout,
     build_layout,
+    copy_layout,
 )
 from allocenv.problems.vm.solvers.moves import (
-    N_LOG_COLUMNS,
     N_MOVE_COLUMNS,
-    NO_PM,
     apply_move,
     is_displaced,
-    is_legal,
     is_permitted,
     leave_gain,
-    relocate_and_log,
     undo_move,
 )
+from allocenv.problems.vm.solvers.packing.chains import (
+    MAX_CANDIDATES,
+    MAX_MACHINES,
+    MAX_VICTIMS,
+    Scratch,
+    allocate_scratch,
+    insert_sorted,
+    keep_chain,
+    move_to_tightest,
+    weighted_lack,
+)
+from allocenv.problems.vm.solvers.packing.evictions import find_evictions
 
-MAX_VICTIMS = 3  # VMs that leave a machine for one waiting VM
-MAX_CANDIDATES = 16  # VMs of a machine that are considered as victims
-MAX_CHAIN = 2 * MAX_VICTIMS + 1  # moves for one waiting VM
-MAX_MACHINES = 128  # on which victims are sought
 SLACK_WEIGHT = 1e-3  # the penalty per machine's worth of slack, in moves; small enough to only break ties
 
 #: The kinds of chain, shortest first: the number of victims, and whether a victim may eject another VM.
@@ -57,23 +61,6 @@ CHAIN_KINDS = ((1, False), (2, False), (1, True), (3, False), (2, True))
 # The number of machines that are looked at as targets, for one kind of chain
 MAX_LOOKUPS = 2_000_000  # before it is given up
 MAX_LOOKUPS_TO_IMPROVE = 30_000  # before the best chain so far is good enough
-
-
-@by_address
-class Scratch(NamedTuple):
-    """The working arrays of the search for one waiting VM."""
-
-    weight: Array  # [R]  the resource weights for slack, the capacity that a move leaves free on its target
-    machines: LongArray  # [MAX_MACHINES]  those on which room can be made, the one that lacks least first
-    lack: Array  # [MAX_MACHINES]  the weighted amounts that each of them lacks
-    n_lookups: LongArray  # [1]
-    candidates: LongArray  # [MAX_CANDIDATES]  the VMs of a machine that may leave, the smallest first
-    sizes: Array  # [MAX_CANDIDATES]  their weighted demands
-    choice: LongArray  # [MAX_VICTIMS]  ascending indices into `candidates`
-    victims: LongArray  # [MAX_VICTIMS]  the candidates selected by `choice`
-    second_victim: LongArray  # [1]  a VM that a victim ejects in turn
-    chain: LongArray  # [MAX_CHAIN, N_LOG_COLUMNS]  the moves being tried
-    best_chain: LongArray  # [MAX_CHAIN, 3]
 
 
 def eject(
@@ -86,7 +73,7 @@ def eject(
         weights: the `pending` objective.
         max_moves: the maximum number of moves, including those that place a VM.
         max_migrations: the maximum number of moves of running VMs.
-        seconds: the time for making room. After it, only the VMs that fit as they are get a place.
+        seconds: the time for the search. The greedy rule always runs to its end, and also completes the search.
     """
     layout = build_layout(cluster, weights)
     deadline = clock.tick() + seconds
@@ -95,24 +82,36 @@ def eject(
     size = (layout.demand[layout.vms[:, SHAPE], 0] * scratch.weight).max(axis=1)
     waiting = sorted(np.flatnonzero(waiting_mask(cluster)).tolist(), key=lambda vm: (-leave_gain(layout, vm), size[vm]))
 
-    moves = place_in_order(layout, scratch, waiting, max_moves, max_migrations, deadline)
+    values = {vm: leave_gain(layout, vm) for vm in waiting}
+
+    def rank(moves: list[Move]) -> tuple[float, int]:
+        return -math.fsum(values.get(vm, 0.0) for vm, _, _ in moves), len(moves)
+
+    moves = place_in_order(copy_layout(layout), scratch, waiting, max_moves, max_migrations, deadline=-np.inf)
+    needs_no_room = len(moves) == len(waiting) and all(vm in values for vm, _, _ in moves)
+    if not needs_no_room and clock.tick() < deadline:
+        moves = min(place_in_order(layout, scratch, waiting, max_moves, max_migrations, deadline), moves, key=rank)
     return np.array(moves, np.int32).reshape(-1, N_MOVE_COLUMNS)
 
 
 def place_in_order(
     layout: Layout, scratch: Scratch, waiting: list[int], max_moves: int, max_migrations: int, deadline: float
 ) -> list[Move]:
-    """Place the waiting VMs in this order, and return the moves. `eject` describes the limits."""
+    """Place the waiting VMs in this order, and return the moves. After the deadline, only the greedy rule is tried.
+
+    `eject` describes the limits.
+    """
+    scratch.is_stuck[:] = False
     moves: list[Move] = []
     failed_profiles: set[int] = set()  # since the last move; their other VMs would fail too
     while True:  # moves for one VM may make room for an earlier one
         unplaced = []
         for vm in waiting:
             has_time = clock.tick() < deadline
-            max_length = min(max_moves - len(moves), 1 + max_migrations if has_time else 1)
+            max_length = min(max_moves - len(moves), 1 + max_migrations)
             profile = layout.vms[vm, PROFILE]
 
-            chain = [] if profile in failed_profiles else _place(layout, scratch, vm, max_length)
+            chain = [] if profile in failed_profiles else _place(layout, scratch, vm, max_length, has_time)
             if chain:
                 moves += chain
                 max_migrations -= len(chain) - 1
@@ -126,29 +125,12 @@ def place_in_order(
         waiting = unplaced
 
 
-def allocate_scratch(layout: Layout, weights: CompiledObjective) -> Scratch:
-    """Return scratch space in which each resource is normalised by the largest machine's capacity."""
-    weight = 1 / np.maximum(layout.capacity.max(axis=0), 1)
-    weight[weights.term_resource] = 0.0  # the resources of placeholders
-
-    return Scratch(
-        weight=weight,
-        machines=np.empty(MAX_MACHINES, np.int64),
-        lack=np.empty(MAX_MACHINES),
-        n_lookups=np.zeros(1, np.int64),
-        candidates=np.empty(MAX_CANDIDATES, np.int64),
-        sizes=np.empty(MAX_CANDIDATES),
-        choice=np.empty(MAX_VICTIMS, np.int64),
-        victims=np.empty(MAX_VICTIMS, np.int64),
-        second_victim=np.empty(1, np.int64),
-        chain=np.empty((MAX_CHAIN, N_LOG_COLUMNS), np.int64),
-        best_chain=np.empty((MAX_CHAIN, N_MOVE_COLUMNS), np.int64),
-    )
-
-
-def _place(layout: Layout, scratch: Scratch, vm: int, max_moves: int) -> list[Move]:
+def _place(layout: Layout, scratch: Scratch, vm: int, max_moves: int, has_time: bool) -> list[Move]:
     """Place a waiting VM with as few moves as possible, and return them (an empty list on failure)."""
-    n_moves = _find_chain(layout, scratch, vm, max_moves)
+    n_moves = _find_chain(layout, scratch, vm, max_moves if has_time else min(max_moves, 1))
+    if n_moves == 0 and max_moves > 1:
+        n_moves = find_evictions(layout, scratch, vm, max_moves)
+
     moves = [(moved_vm, pm, variant) for moved_vm, pm, variant in scratch.best_chain[:n_moves].tolist()]
     for move in moves:
         apply_move(layout, *move)
@@ -158,9 +140,9 @@ def _place(layout: Layout, scratch: Scratch, vm: int, max_moves: int) -> list[Mo
 @kernel
 def _find_chain(layout: Layout, scratch: Scratch, vm: int, max_moves: int) -> int:
     """Write the best moves that place the VM into `best_chain`, and return their number, or 0 if there are none."""
-    if max_moves >= 1 and _move_to_tightest(layout, scratch, vm, layout.vms[vm, BIN], False, 0) < np.inf:
+    if max_moves >= 1 and move_to_tightest(layout, scratch, vm, layout.vms[vm, BIN], False, 0) < np.inf:
         undo_move(layout, scratch.chain, 0)
-        _keep_chain(scratch, 1)
+        keep_chain(scratch, 1)
         return 1
     if max_moves <= 1:
         return 0
@@ -195,7 +177,7 @@ def _find_chain_of_kind(
                 if length <= max_moves and score < best_score:
                     best_score = score
                     best_length = length
-                    _keep_chain(scratch, length)
+                    keep_chain(scratch, length)
             has_choice = _next_combination(scratch.choice, n_victims, n_candidates)
     return best_length
 
@@ -211,26 +193,12 @@ def _list_machines(layout: Layout, scratch: Scratch, vm: int) -> int:
     """List the machines that lack least, among those where a few victims would make room. Return their number."""
     n_machines = 0
     for pm in range(layout.pms.shape[0]):
-        lack = _lack(layout, scratch, vm, pm)
+        lack = weighted_lack(layout, scratch, vm, pm)
         if n_machines == MAX_MACHINES and lack >= scratch.lack[MAX_MACHINES - 1]:
             continue
         if layout.pms[pm, ACTIVE] and is_permitted(layout, vm, pm) and _can_make_room(layout, scratch, vm, pm):
-            n_machines = _insert_sorted(scratch.machines, scratch.lack, n_machines, pm, lack)
+            n_machines = insert_sorted(scratch.machines, scratch.lack, n_machines, pm, lack)
     return n_machines
-
-
-@kernel
-def _lack(layout: Layout, scratch: Scratch, vm: int, pm: int) -> float:
-    """Return the weighted amounts that the machine lacks for the VM, as the variant for which they are least."""
-    shape = layout.vms[vm, SHAPE]
-    min_lack = np.inf
-    for variant in range(layout.n_variants[shape]):
-        lack = 0.0
-        for resource in range(scratch.weight.size):
-            missing = layout.demand[shape, variant, resource] - layout.free[pm, resource]
-            lack += scratch.weight[resource] * max(missing, 0)
-        min_lack = min(min_lack, lack)
-    return min_lack
 
 
 @kernel
@@ -257,24 +225,9 @@ def _list_candidates(layout: Layout, scratch: Scratch, pm: int) -> int:
             size = 0.0
             for resource in range(scratch.weight.size):
                 size += scratch.weight[resource] * layout.demand[layout.vms[vm, SHAPE], 0, resource]
-            n_candidates = _insert_sorted(scratch.candidates, scratch.sizes, n_candidates, vm, size)
+            n_candidates = insert_sorted(scratch.candidates, scratch.sizes, n_candidates, vm, size)
         vm = layout.vms[vm, NEXT]
     return n_candidates
-
-
-@kernel
-def _insert_sorted(items: LongArray, keys: Array, length: int, item: int, key: float) -> int:
-    """Insert an item into a list with ascending keys, and return its new length. A full list loses its last item."""
-    length = min(length + 1, len(items))
-    position = length - 1
-    while position > 0 and keys[position - 1] > key:
-        items[position] = items[position - 1]
-        keys[position] = keys[position - 1]
-        position -= 1
-
-    items[position] = item
-    keys[position] = key
-    return length
 
 
 @kernel
@@ -306,13 +259,6 @@ def _next_combination(choice: LongArray, n_chosen: int, n_total: int) -> bool:
     for j in range(i + 1, n_chosen):
         choice[j] = choice[j - 1] + 1
     return True
-
-
-@kernel
-def _keep_chain(scratch: Scratch, length: int) -> None:
-    for i in range(length):
-        for column in range(N_MOVE_COLUMNS):
-            scratch.best_chain[i, column] = scratch.chain[i, column]
 
 
 @kernel
@@ -348,7 +294,7 @@ def _try_chain(
     # Move the victims away.
     for i in range(n_victims):
         victim = scratch.victims[i]
-        slack = _move_to_tightest(layout, scratch, victim, pm, False, length)
+        slack = move_to_tightest(layout, scratch, victim, pm, False, length)
         if slack == np.inf and may_eject:
             waiting_vm = vm if i == n_victims - 1 else NO_ITEM
             slack = _eject_for_victim(layout, scratch, victim, pm, waiting_vm, length)
@@ -362,7 +308,7 @@ def _try_chain(
 
     # Move the VM into the room that they leave.
     if total_slack < np.inf:
-        total_slack += _move_to_tightest(layout, scratch, vm, pm, True, length)
+        total_slack += move_to_tightest(layout, scratch, vm, pm, True, length)
         if total_slack < np.inf:
             length += 1
 
@@ -428,51 +374,11 @@ def _move_pair(
     Returns the total slack. If that is infinite, nothing has moved.
     """
     target = layout.vms[other, BIN]
-    slack = _move_to_tightest(layout, scratch, other, pm, is_swap, position)
+    slack = move_to_tightest(layout, scratch, other, pm, is_swap, position)
     if slack == np.inf:
         return slack
 
-    slack += _move_to_tightest(layout, scratch, victim, target, True, position + 1)
+    slack += move_to_tightest(layout, scratch, victim, target, True, position + 1)
     if slack == np.inf:
         undo_move(layout, scratch.chain, position)
     return slack
-
-
-@kernel
-def _move_to_tightest(layout: Layout, scratch: Scratch, vm: int, pm: int, onto_pm: bool, position: int) -> float:
-    """Move the VM to its tightest fit: on `pm` if `onto_pm`, and otherwise on any other machine.
-
-    The move is logged at `position` of the chain. Returns its slack, or infinity if there is no legal move.
-    """
-    free, demand, weight = layout.free, layout.demand, scratch.weight
-    source = layout.vms[vm, BIN]
-    shape = layout.vms[vm, SHAPE]
-    n_variants = layout.n_variants[shape]
-
-    min_slack = np.inf
-    best_pm = NO_PM
-    best_variant = NO_VARIANT
-
-    first_target, end = (pm, pm + 1) if onto_pm else (0, layout.pms.shape[0])
-    scratch.n_lookups[0] += end - first_target
-    for target in range(first_target, end):
-        if target == pm and not onto_pm:
-            continue
-        for variant in range(n_variants):
-            # The slack is the weighted capacity that would be left free.
-            slack = 0.0
-            has_room = True
-            for resource in range(weight.size):
-                need = demand[shape, variant, resource]
-                slack += weight[resource] * (free[target, resource] - need)
-                has_room &= need <= max(free[target, resource], 0)
-
-            # Few machines get past the first test, which is twice as fast without branches.
-            if (slack < min_slack) & (has_room | (target == source)) and is_legal(layout, vm, target, variant):
-                min_slack = slack
-                best_pm = target
-                best_variant = variant
-
-    if best_pm != NO_PM:
-        relocate_and_log(layout, scratch.chain, position, vm, best_pm, best_variant)
-    return min_slack

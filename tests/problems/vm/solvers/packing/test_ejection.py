@@ -9,10 +9,11 @@ from allocenv.core.solving.solver import SolverOptions
 from allocenv.problems.vm.cluster.cluster import PM, VM, Waiting
 from allocenv.problems.vm.pending import build_with_waiting, waiting_mask
 from allocenv.problems.vm.problem import planning_problem
-from allocenv.problems.vm.solvers.packing.ejection import MAX_MACHINES, eject
+from allocenv.problems.vm.solvers.packing.chains import MAX_MACHINES
+from allocenv.problems.vm.solvers.packing.ejection import eject
 from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS
 from tests.reference import vm_reference as reference
-from tests.reference.vm_ejection_reference import fewest_victims
+from tests.reference.vm_ejection_reference import fewest_victims, greedy_targets
 
 CORES = 16
 NO_LIMIT = 1000
@@ -81,11 +82,27 @@ def test_the_machine_that_lacks_least_is_found_among_many():
     assert checked_moves(cluster)[:, 1].tolist() == [n_full + 1, n_full]
 
 
-def test_without_time_it_still_places_the_vms_that_fit():
-    cluster = cluster_of([[4, 6], [10], [13]], waiting=[3, 10])
+def test_without_time_it_still_follows_the_greedy_rule():
+    assert len(checked_moves(cluster_of([[4, 6], [10], [13]], waiting=[3, 10]), seconds=0.0)) == 3
+    assert len(checked_moves(cluster_of([[6, 8], [3, 10], [13]], waiting=[8]), seconds=0.0)) == 0  # needs a chain
 
-    assert len(checked_moves(cluster)) == 3
-    assert [cluster.vm_ids[vm] for vm in checked_moves(cluster, seconds=0.0)[:, 0]] == ["new0"]
+
+@pytest.mark.parametrize("seconds", [0.0, np.inf])
+def test_any_number_of_small_vms_can_make_way(seconds):
+    assert len(checked_moves(cluster_of([[1] * 12] * 4, waiting=[14]), seconds)) == 10 + 1
+
+
+@pytest.mark.slow
+@settings(max_examples=200)
+@given(seed=st.integers(0, 10**6))
+def test_the_greedy_rule_makes_the_moves_of_its_reference(seed):
+    rng = np.random.default_rng(seed)
+    machines = [row[row.cumsum() <= CORES].tolist() for row in rng.integers(1, 6, size=(5, 5))]
+    size = int(rng.integers(3, 15))
+
+    moves = checked_moves(cluster_of(machines, waiting=[size]), seconds=0.0)
+
+    assert moves[:, 1].tolist() == greedy_targets(machines, size, CORES)
 
 
 def test_the_steps_of_vms_that_stay_waiting_are_not_spent_on_migrations():
