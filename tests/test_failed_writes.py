@@ -136,7 +136,7 @@ def test_plan(cli, problem):
 @pytest.mark.slow
 def test_a_plan_that_cannot_be_written_leaves_the_previous_one(cli):
     command = ["plan", "vm", "--input", *PLANS["vm"]]
-    other_plan = ["plan", "vm", "--input", PLANS["vm"][0], "--export", "koordinator", "--seconds", 0.01]
+    other_plan = ["plan", "vm", "--input", PLANS["vm"][0], "--export", "virtctl", "--seconds", 0.01]
     assert fail_every_write(cli, command, earlier_command=other_plan) >= 10
 
 

@@ -229,12 +229,11 @@ def test_a_name_is_one_argument_of_a_script_and_never_an_option(folder, style, n
 def test_the_exports_for_kubernetes(name):
     plan = Plan("x", "empty", (0.0, 0.0), (Move(1, f"shop/{name}", "from", (0,), name, (0,), {}, 0.0, name, 1),))
 
-    lines = [line for line in export_commands(plan, "koordinator").split("\n") if not line.startswith(("#", "---"))]
-    assert json.dumps(name) in json.dumps(json.loads("".join(lines)))
-
     if not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9_.-]*", name):
         with pytest.raises(allocenv.UserError, match="names that Kubernetes allows"):
             export_commands(plan, "kubectl")
+    else:
+        assert f"\nmove shop {name} from {name} " in export_commands(plan, "kubectl")
 
 
 # --- The other commands ---

@@ -17,7 +17,7 @@ EXIT_MOVE_FAILS = 1
 EXIT_INCOMPLETE = 3
 
 FORMATS_HELP = "bytedance, kubernetes, openb, openstack, proxmox, rvtools or table"
-STYLES_HELP = "kubectl, koordinator, virtctl, openstack or proxmox"
+STYLES_HELP = "kubectl, virtctl, openstack or proxmox"
 ALLOW_HELP = (
     "memory-volumes, local-volumes, jobs, offline (VMs that cannot migrate live), replicas-together (on one node), "
     "gpu-models (moves to another model of GPU) or other-schedulers (moves for their pending pods)"
@@ -86,6 +86,10 @@ def plan_command(
             "fullest host, or what --drain needs).",
         ),
     ] = None,
+    memory_reserve: Annotated[
+        float | None,
+        typer.Option(help="For Proxmox and VMware: the fraction of each host's memory to keep free (default: 0.05)."),
+    ] = None,
     out: Annotated[
         Path, typer.Option(help="Folder for plan.json, plan.csv, curve.csv and before_after.png.")
     ] = DEFAULT_OUT,
@@ -125,6 +129,7 @@ def plan_command(
             prices=prices,
             worth=worth,
             overcommit=overcommit,
+            memory_reserve=memory_reserve,
             out=out,
             wave_cap=wave_cap,
             host_cap=host_cap,

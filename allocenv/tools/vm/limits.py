@@ -1,5 +1,6 @@
 """Finding out whether one of the operator's own limits is all that stops a plan, by planning again without it."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
@@ -9,6 +10,7 @@ from allocenv.planner import OutOfTimeError
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.text import count_of
 from allocenv.problems.vm.readers.pinning import GPU_MODELS
+from allocenv.tools.vm.output.report import reserve_text
 from allocenv.tools.vm.output.summary import achievement, is_complete
 from allocenv.tools.vm.plan.document import Plan
 from allocenv.tools.vm.plan.gpus import gpu_count
@@ -58,6 +60,8 @@ def limiting_option(planned: SnapshotPlan, replan: Replanner, max_moves: int, wo
         return ""
     if planned.result.out_of_time and not planned.result.proven:  # a still shorter search would tell nothing
         return ""
+    if planned.lacks_room:
+        return ""
 
     n_movable = int(np.count_nonzero(planned.cluster.can_move))
     if n_movable > max_moves:
@@ -78,6 +82,36 @@ def limiting_option(planned: SnapshotPlan, replan: Replanner, max_moves: int, wo
         if _is_better(other.document, plan):
             return f"--worth {worth:g} is in the way. With --worth 0: {achievement(other)}."
     return ""
+
+
+def blame_reserve(planned: SnapshotPlan, replan: Replanner, read: Callable[[float], Cluster]) -> SnapshotPlan:
+    """Return the plan with the reserve of memory as the reason why VMs stay, if a drain succeeds with a lower one.
+
+    Args:
+        read: returns the snapshot with another reserve.
+    """
+    plan = planned.document
+    blocked_vms = _movable_vms_that_stay(planned)
+    if not (plan.memory_reserve and blocked_vms):
+        return planned
+
+    for reserve in (plan.memory_reserve / 2, 0.0):
+        other = replace(replan, snapshot=read(reserve))()
+        if not _movable_vms_that_stay(other):
+            reason = f"found no room outside the {reserve_text(plan.memory_reserve)} that is kept in reserve"
+            drain = {
+                pm: {vm: reason if vm in blocked_vms else stays[vm] for vm in stays} for pm, stays in plan.drain.items()
+            }
+            limit = (
+                f"The reserve of memory is in the way. With --memory-reserve {reserve:g}: {achievement(other)}. "
+                "A host that runs out of memory may kill its guests."
+            )
+            return planned._replace(document=replace(plan, drain=drain), limit=limit, lacks_room=True)
+    return planned
+
+
+def _movable_vms_that_stay(planned: SnapshotPlan) -> set[str]:
+    return {vm for stays in planned.document.drain.values() for vm in stays} - planned.cluster.pin_reasons.keys()
 
 
 def gain_of_other_models(planned: SnapshotPlan, replan: Replanner, snapshot: Cluster) -> str:

@@ -43,6 +43,7 @@ from allocenv.tools.vm.search.search import (
     solution_without_actions,
     without_proofs,
 )
+from allocenv.tools.vm.search.shortfall import find_shortfall
 from allocenv.utils.errors import UserError
 
 # Fractions of the time limit, and minimum durations that apply however short the limit is.
@@ -65,6 +66,7 @@ class SnapshotPlan(NamedTuple):
     savings: SavingsPlan | None = None  # set if machines have prices or differ in size
     limit: str = ""  # sentences about the options that are in the way of a better plan; see `limits.py`
     suggestion: str = ""  # a sentence about what the objective `fill` would achieve; see `suggest_fill`
+    lacks_room: bool = False  # a drain fails for lack of room, so that more time or more moves would not complete it
 
 
 @dataclass(frozen=True)
@@ -179,7 +181,8 @@ def plan_snapshot(
     document = replace(document, room=tuple(room), avoid=tuple(avoid), tightened=tightened_rules)
     document = replace(document, gpus=gpu_change(snapshot, cluster, transfers, drain_pms))
     document = _with_unmet_requests(document, snapshot, attempt, drain_pms, is_proven, max_moves)
-    return SnapshotPlan(document, result, problem, cluster, transfers, snapshot, outcome.savings)
+    lacks_room = any(document.drain.values()) and bool(find_shortfall(attempt.start, drain_pms, snapshot.active))
+    return SnapshotPlan(document, result, problem, cluster, transfers, snapshot, outcome.savings, lacks_room=lacks_room)
 
 
 def _apply_request(snapshot: Cluster, request: PlanRequest) -> _Task:

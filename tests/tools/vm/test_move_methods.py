@@ -28,9 +28,9 @@ def owned_pod(name, on, kind, owner, cpu="1", **spec):
     return item
 
 
-def write_cluster(folder, *others, access_mode="ReadWriteMany"):
+def write_cluster(folder, *others, access_mode="ReadWriteMany", devices=(), more_volumes=()):
     """Write two nodes, of which the first runs a virtual machine and an ordinary pod."""
-    volumes = [{"name": "root", "persistentVolumeClaim": {"claimName": "root"}}]
+    volumes = [{"name": "root", "persistentVolumeClaim": {"claimName": "root"}}, *more_volumes]
     claim = {"accessModes": [access_mode], "volumeName": "pv"}
     items = [
         node("a"),
@@ -40,6 +40,10 @@ def write_cluster(folder, *others, access_mode="ReadWriteMany"):
         {"kind": "PersistentVolumeClaim", "metadata": {"name": "root", "namespace": "d"}, "spec": claim},
         {"kind": "PersistentVolume", "metadata": {"name": "pv"}, "spec": {"csi": {"driver": "disks.example.com"}}},
     ]
+    for device in devices:
+        items[2]["spec"]["containers"][0]["resources"]["requests"][device] = "1"
+        for item in items[:2]:
+            item["status"]["allocatable"][device] = "1"
     return write_json(folder / "cluster.json", {"kind": "List", "items": [*items, *others]})
 
 
@@ -56,7 +60,7 @@ def test_a_move_says_how_it_is_made_and_names_its_owner(tmp_path):
 
 @pytest.mark.parametrize(
     ("style", "moved", "kept"),
-    [("kubectl", "web-1", LAUNCHER), ("koordinator", "web-1", LAUNCHER), ("virtctl", LAUNCHER, "web-1")],
+    [("kubectl", "web-1", LAUNCHER), ("virtctl", LAUNCHER, "web-1")],
 )
 def test_a_style_plans_only_the_moves_that_it_can_make(tmp_path, style, moved, kept):
     result = plan(write_cluster(tmp_path), drain="a", export=style)
@@ -107,3 +111,45 @@ def test_a_plan_without_methods_is_exported_only_after_a_check(tmp_path, style, 
 
     assert check_vm(stored, cluster, out=tmp_path / "rest", export=style).has_failed_move
     assert [move.vm for move in read_plan(tmp_path / "rest").moves] == [f"d/{moved}"]
+
+
+def instance(status, reason=""):
+    conditions = [{"type": "Ready", "status": "True"}, {"type": "LiveMigratable", "status": status, "reason": reason}]
+    metadata = {"name": VM, "namespace": "d"}
+    return {"kind": "VirtualMachineInstance", "metadata": metadata, "spec": {}, "status": {"conditions": conditions}}
+
+
+@pytest.mark.parametrize(
+    ("others", "options", "reason"),
+    [
+        ([instance("False", "InterfaceNotLiveMigratable")], {}, "according to KubeVirt (InterfaceNotLiveMigratable)"),
+        ([instance("True")], {"devices": ["intel.com/sriov"], "access_mode": "ReadWriteOnce"}, ""),
+        ([], {"devices": ["nvidia.com/GA102GL_A10"]}, "holds a device"),
+        ([], {"devices": ["devices.kubevirt.io/sev"]}, "holds a device"),
+        ([], {"devices": ["devices.kubevirt.io/kvm", "bridge.network.kubevirt.io/br1"]}, ""),
+    ],
+)
+def test_kubevirt_says_what_can_migrate_and_otherwise_the_devices_do(tmp_path, others, options, reason):
+    result = plan(write_cluster(tmp_path, *others, **options), drain="a")
+
+    assert result.is_complete == (not reason)
+    assert reason in result.document.drain["a"].get(f"d/{LAUNCHER}", "")
+    assert ("add vmi" in str(result)) == (not others)
+
+
+def test_the_state_of_a_tpm_is_copied_even_from_a_local_disk(tmp_path):
+    spec = {"accessModes": ["ReadWriteOnce"], "volumeName": "local"}
+    claim = {"kind": "PersistentVolumeClaim", "metadata": {"name": "state", "namespace": "d"}, "spec": spec}
+    disk = {"kind": "PersistentVolume", "metadata": {"name": "local"}, "spec": {"local": {"path": "/data"}}}
+    state = {"name": "vm-state", "persistentVolumeClaim": {"claimName": "state"}}
+
+    assert plan(write_cluster(tmp_path, claim, disk, more_volumes=[state]), drain="a").is_complete
+
+
+def test_virtctl_selects_the_target_by_its_real_label(tmp_path):
+    target = node("c.example.org")
+    target["metadata"]["labels"] = {"kubernetes.io/hostname": "c"}
+    plan(write_cluster(tmp_path, target), drain="a", avoid="b", export="virtctl")
+
+    assert "kubernetes.io/hostname=c " in (tmp_path / "plan" / "commands.virtctl.txt").read_text()
+    assert "kubernetes.io/hostname=c " in export_commands(read_plan(tmp_path / "plan"), "virtctl")

@@ -1,13 +1,15 @@
 """Capacity of Proxmox and VMware hosts, inferred from their current allocations and measured load.
 
-Neither system limits the vCPUs on a host, so plans impose two limits:
+Neither system limits the vCPUs on a host, so plans impose two limits on them:
 
 - No host gets more vCPUs per core than the fullest host in its cluster has now.
 - No host's measured CPU usage is raised above `CPU_TARGET`.
+
+Plans also keep a reserve of memory, since a host that runs out of it may kill its guests.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from math import ceil
 from typing import NamedTuple
@@ -62,6 +64,7 @@ def build_from_hosts(
     loads: Mapping[str, float],
     overcommit: Overcommit,
     drain: Collection[str],
+    memory_reserve: float | None,
 ) -> Cluster:
     """Build a snapshot for a system that sets no capacity limits itself.
 
@@ -72,6 +75,7 @@ def build_from_hosts(
         overcommit: the vCPUs per core: one ratio for all hosts, or the per-cluster ratios that an earlier plan
             inferred. If None, they are inferred.
         drain: the hosts to empty. The other hosts in their clusters may get fuller than usual.
+        memory_reserve: the fraction of each host's memory that no VM is moved into; by default `MEMORY_RESERVE`.
 
     Raises:
         ClusterError: see `build_cluster`.
@@ -79,12 +83,13 @@ def build_from_hosts(
     drained_hosts = set(resolve_machine_names(drain, [host.name for host in hosts]))
     clusters = _group_by_cluster(hosts)
     guests = _group_by_host(vms)
+    reserve = MEMORY_RESERVE if memory_reserve is None else memory_reserve
 
     notes = []
     if not isinstance(overcommit, (int, float)):
         overcommit, note = _infer_ratios(clusters, guests, groups, overcommit or {}, drained_hosts)
         notes.append(note)
-    pms = [_to_pm(host, guests[host.name], overcommit) for host in hosts]
+    pms = [_to_pm(host, guests[host.name], overcommit, reserve) for host in hosts]
     pms, overloads = raise_overloaded_capacity(pms, vms)
 
     # Where it is measured, CPU load becomes an additional resource.
@@ -107,7 +112,16 @@ def build_from_hosts(
         largest_vm=host_millicores,
         notes=tuple(notes),
         tightened=("headroom on hosts",),
+        memory_reserve=reserve,
     )
+
+
+def names_by_host(hosts_and_names: Iterable[tuple[str, str]]) -> dict[str, tuple[str, ...]]:
+    """Return the names of some VMs by their hosts, as in `Cluster.stopped_vms`."""
+    names = defaultdict[str, list[str]](list)
+    for host, name in hosts_and_names:
+        names[host].append(name)
+    return {host: tuple(guests) for host, guests in names.items()}
 
 
 def _group_by_cluster(hosts: Sequence[Host]) -> _HostsByCluster:
@@ -135,14 +149,14 @@ def _failover_rule(cluster: str, hosts: Sequence[Host], guests: _GuestsByHost) -
 # --- vCPUs and memory ---
 
 
-def _to_pm(host: Host, guests: Sequence[VM], overcommit: float | Mapping[str, float]) -> PM:
+def _to_pm(host: Host, guests: Sequence[VM], overcommit: float | Mapping[str, float], reserve: float) -> PM:
     if isinstance(overcommit, (int, float)):
         cpu = int(host.millicores * overcommit)
     else:  # an inferred ratio never overloads a host
         cpu = max(round(host.millicores * overcommit[host.cluster]), _allocated_millicores(guests))
 
     # A host whose VMs reach into its memory reserve is full, but not overloaded.
-    usable_memory = min(int((1 - MEMORY_RESERVE) * host.memory), host.memory - host.system_memory)
+    usable_memory = min(int((1 - reserve) * host.memory), host.memory - host.system_memory)
     memory = max(usable_memory, min(_allocated_memory(guests), host.memory))
     return PM(host.name, ({"cpu": cpu, "memory": memory},), active=host.active)
 

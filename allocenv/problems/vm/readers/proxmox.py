@@ -30,7 +30,7 @@ from allocenv.problems.vm.cluster.placement_rules import PlacementRule, on_one_m
 from allocenv.problems.vm.cluster.text import count_of, resolve_machine_names
 from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.readers.fields import Field
-from allocenv.problems.vm.readers.hosts import Host, build_from_hosts
+from allocenv.problems.vm.readers.hosts import Host, build_from_hosts, names_by_host
 from allocenv.problems.vm.readers.overcommit import migration_cost
 from allocenv.problems.vm.readers.parsing import read_json
 from allocenv.problems.vm.readers.pinning import CONTAINER, ignored_pin_reasons
@@ -54,6 +54,8 @@ UNKNOWN_HA_RULES = (
     "pvesh get /cluster/ha/rules --output-format json; before Proxmox VE 9, /cluster/ha/groups)"
 )
 
+UNCHECKED_DISKS = Note("Whether the targets have room for local disks is not checked.", Weight.SETTING)
+
 
 @dataclass
 class _HaRules:
@@ -66,7 +68,11 @@ class _HaRules:
 
 
 def read_proxmox(
-    path: str | Path, overcommit: Overcommit = None, allow: Collection[str] = (), drain: Collection[str] = ()
+    path: str | Path,
+    overcommit: Overcommit = None,
+    allow: Collection[str] = (),
+    drain: Collection[str] = (),
+    memory_reserve: float | None = None,
 ) -> Cluster:
     """Read a snapshot from the cluster's resource list, and from the HA rules in the same folder.
 
@@ -76,6 +82,7 @@ def read_proxmox(
             never overcommitted.
         allow: keys of `ALLOW_SWITCHES`, which unpin some guests.
         drain: the nodes to empty. They do not count as available to HA.
+        memory_reserve: see `build_from_hosts`.
 
     Raises:
         InputError: an entry is invalid.
@@ -90,7 +97,7 @@ def read_proxmox(
     available_nodes = active_nodes.difference(resolve_machine_names(drain, nodes))
 
     all_guests = [guest for guest in _of_type(resources, *HA_PREFIXES) if guest.name("node") in nodes]
-    guests = [guest for guest in all_guests if guest.as_text("status") != "stopped"]
+    guests = [guest for guest in all_guests if not _is_stopped(guest)]
     ha_rules = _read_ha_rules(file.parent, guests, available_nodes) if isfile(file.parent / RULES_FILE) else None
 
     vms = []
@@ -103,7 +110,9 @@ def read_proxmox(
 
     groups, hard_rules = _placement_rules(guests, vms, ha_rules or _HaRules(), nodes, available_nodes)
     hosts, placeholder_vms = _parse_nodes(nodes, guests)
-    cluster = build_from_hosts(str(path), hosts, vms + placeholder_vms, groups, loads, overcommit, drain)
+    cluster = build_from_hosts(
+        str(path), hosts, vms + placeholder_vms, groups, loads, overcommit, drain, memory_reserve
+    )
     notes = [*_offline_notes(resources, nodes), *_notes(resources, n_stopped=len(all_guests) - len(guests))]
     preferences = _node_preferences(guests, ha_rules or _HaRules())
     return replace(
@@ -111,6 +120,8 @@ def read_proxmox(
         notes=(*notes, *cluster.notes),
         hard_rules=tuple(hard_rules),
         preferences=(*cluster.preferences, *preferences),
+        stopped_vms=names_by_host((guest.name("node"), _vm_id(guest)) for guest in all_guests if _is_stopped(guest)),
+        plan_notes=(UNCHECKED_DISKS,) if _local_storages(resources) else (),
     )
 
 
@@ -150,14 +161,22 @@ def _offline_notes(resources: Sequence[Field], online_nodes: Collection[str]) ->
     ]
 
 
-def _notes(resources: Sequence[Field], n_stopped: int) -> list[Note]:
+def _is_stopped(guest: Field) -> bool:
+    return guest.as_text("status") == "stopped"
+
+
+def _local_storages(resources: Sequence[Field]) -> set[str]:
+    """Return the storages for guests' disks that are not shared. The list does not say which guests use them."""
     local_storages = set()
     for storage in _of_type(resources, "storage"):
         if not storage.count("shared") and re.search("images|rootdir", storage.text("content")):
             local_storages.add(storage.as_text("storage"))
+    return local_storages
 
+
+def _notes(resources: Sequence[Field], n_stopped: int) -> list[Note]:
     notes = []
-    if local_storages:
+    if local_storages := _local_storages(resources):
         names = ", ".join(sorted(local_storages)[:5])
         notes.append(Note(f"Disks on storage that is not shared ({names}) are copied on migration.", Weight.DETAIL))
     if n_stopped:

@@ -35,8 +35,8 @@ READERS = {
     "kubernetes": Reader(read_kubernetes, ("content", "allow", "prices", "drain")),
     "openb": Reader(read_openb),
     "openstack": Reader(read_openstack, ("overcommit", "allow")),
-    "proxmox": Reader(read_proxmox, ("overcommit", "allow", "drain")),
-    "rvtools": Reader(read_rvtools, ("overcommit", "drain")),
+    "proxmox": Reader(read_proxmox, ("overcommit", "allow", "drain", "memory_reserve")),
+    "rvtools": Reader(read_rvtools, ("overcommit", "drain", "memory_reserve")),
     "table": Reader(read_table, ("overcommit",)),
 }
 FORMATS = tuple(READERS)
@@ -49,6 +49,7 @@ def read_cluster(
     prices: Path | None = None,
     overcommit: Overcommit = None,
     drain: Collection[str] = (),
+    memory_reserve: float | None = None,
 ) -> Cluster:
     """Read a cluster snapshot from a file or folder.
 
@@ -59,16 +60,17 @@ def read_cluster(
         overcommit: the maximum number of vCPUs per physical core. The default is 1, except for Proxmox and VMware,
             where it is inferred (see `hosts.py`).
         drain: the machines to empty, regardless of node annotations or HA rules.
+        memory_reserve: the fraction of each host's memory that stays free, for Proxmox and VMware (see `hosts.py`).
 
     Raises:
         InputError: the content is in none of `FORMATS`, or is invalid.
-        UserError: an unknown name in `allow`, or `prices` or `overcommit` for a format without them.
+        UserError: an unknown name in `allow`, or an option for a format that has no use for it.
     """
     path = Path(path)
     content = None
     if format is None:
         format, content = detect_format(path)
-    _validate_options(path, format, allow, prices, overcommit)
+    _validate_options(path, format, allow, prices, overcommit, memory_reserve)
 
     reader = READERS[format]
     options = {
@@ -77,6 +79,7 @@ def read_cluster(
         "prices": None if prices is None else Path(prices),
         "overcommit": overcommit,
         "drain": drain,
+        "memory_reserve": memory_reserve,
     }
     with garbage_collection_paused():
         cluster = reader.read(path, **{name: options[name] for name in reader.options})
@@ -93,7 +96,12 @@ def read_cluster(
 
 
 def _validate_options(
-    path: Path, format: str, allow: Collection[str], prices: Path | None, overcommit: Overcommit
+    path: Path,
+    format: str,
+    allow: Collection[str],
+    prices: Path | None,
+    overcommit: Overcommit,
+    memory_reserve: float | None,
 ) -> None:
     if format not in READERS:
         raise InputError(str(path), "format", format, f"one of {', '.join(FORMATS)}")
@@ -107,6 +115,7 @@ def _validate_options(
     # Per-cluster ratios come from an earlier plan, and only two readers infer them.
     if isinstance(overcommit, dict) and format not in ("proxmox", "rvtools"):
         raise InputError(str(path), "format", format, "proxmox or rvtools, for which the plan was made")
-    if overcommit is not None and "overcommit" not in accepted_options:
-        formats = [name for name, reader in READERS.items() if "overcommit" in reader.options]
-        raise UserError(f"--overcommit: expected it for {', '.join(formats)} only, got it for {format}.")
+    for option, value in {"overcommit": overcommit, "memory_reserve": memory_reserve}.items():
+        if value is not None and option not in accepted_options:
+            formats = ", ".join(name for name, reader in READERS.items() if option in reader.options)
+            raise UserError(f"--{option.replace('_', '-')}: expected it for {formats} only, got it for {format}.")

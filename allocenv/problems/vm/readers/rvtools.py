@@ -20,7 +20,7 @@ from allocenv.problems.vm.cluster.cluster import INT_MAX, VM, Cluster, Group, Ov
 from allocenv.problems.vm.cluster.placement_rules import PlacementRule, on_one_machine
 from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.readers.fields import CsvRow
-from allocenv.problems.vm.readers.hosts import Host, build_from_hosts
+from allocenv.problems.vm.readers.hosts import Host, build_from_hosts, names_by_host
 from allocenv.problems.vm.readers.overcommit import migration_cost
 from allocenv.problems.vm.readers.rvtools_sheets import (
     SheetColumns,
@@ -30,6 +30,7 @@ from allocenv.problems.vm.readers.rvtools_sheets import (
     read_sheets,
 )
 from allocenv.utils.display.spelling import short_list
+from allocenv.utils.errors import one_line
 from allocenv.utils.notes import Note, Weight
 
 RULE_KINDS_COLUMN = "Cluster rule(s)"
@@ -68,12 +69,15 @@ class _DrsRule(NamedTuple):
     is_anti_affinity: bool  # True only if the rule is known to do nothing but keep VMs apart
 
 
-def read_rvtools(path: str | Path, overcommit: Overcommit = None, drain: Collection[str] = ()) -> Cluster:
+def read_rvtools(
+    path: str | Path, overcommit: Overcommit = None, drain: Collection[str] = (), memory_reserve: float | None = None
+) -> Cluster:
     """Read a snapshot from a workbook or from a folder of CSV files.
 
     Args:
         overcommit: the maximum number of vCPUs per physical core. If None, it is inferred (see `hosts.py`).
         drain: hosts that have to be emptied.
+        memory_reserve: see `build_from_hosts`.
 
     Raises:
         InputError: a sheet or column is missing, or a cell is invalid.
@@ -96,10 +100,12 @@ def read_rvtools(path: str | Path, overcommit: Overcommit = None, drain: Collect
 
     groups, affinities = _group_rules(vm_rows, host_rows)
     loads = _parse_loads(vm_rows, sheets["vCPU"], max_mhz)
-    cluster = build_from_hosts(str(path), hosts, vms, groups, loads, overcommit, drain)
+    cluster = build_from_hosts(str(path), hosts, vms, groups, loads, overcommit, drain, memory_reserve)
 
     notes = _notes(running_rows, orphan_rows, has_datastores=bool(sheets["vDatastore"]))
-    return replace(cluster, notes=(*notes, *cluster.notes), hard_rules=tuple(affinities))
+    stopped_rows = [row for row in sheets["vInfo"] if not _is_powered_on(row) and not row["VM"].startswith("vCLS")]
+    stopped_vms = names_by_host((row["Host"], one_line(row["VM"])) for row in stopped_rows if row["VM"])
+    return replace(cluster, notes=(*notes, *cluster.notes), hard_rules=tuple(affinities), stopped_vms=stopped_vms)
 
 
 def _notes(running_rows: Sequence[CsvRow], orphan_rows: Sequence[CsvRow], has_datastores: bool) -> list[Note]:

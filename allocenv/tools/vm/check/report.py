@@ -68,7 +68,7 @@ def check_vm(
         UserError: an option is invalid, or (InputError) a file is invalid or describes another cluster.
     """
     if out is not None:
-        PLAN_FILES.validate_folder(Path(out))
+        PLAN_FILES.validate_folder(Path(out), inputs=[input, plan, Path(plan, PLAN_FILES.main)])
     elif export is not None:
         raise ArgumentError("`export`: requires `out`, the folder for the repaired plan and its commands.")
 
@@ -104,7 +104,8 @@ def check_vm(
 
 def _read_snapshot(plan: Plan, path: Path, format: str | None, overcommit: float | None) -> Cluster:
     """Read a snapshot with the options that the plan was made with."""
-    snapshot = read_cluster(path, format, plan.allow, overcommit=overcommit or plan.overcommit, drain=plan.drain)
+    overcommit_used = overcommit or plan.overcommit
+    snapshot = read_cluster(path, format, plan.allow, None, overcommit_used, plan.drain, plan.memory_reserve)
     if plan.room:
         snapshot = request_room(snapshot, plan.room)
     if plan.avoid:

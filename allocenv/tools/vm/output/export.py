@@ -1,9 +1,8 @@
-"""Export of plans as commands or manifests for the system that runs the VMs or pods.
+"""Export of plans as commands for the system that runs the VMs or pods.
 
 | style | for | output |
 |---|---|---|
 | `kubectl` | pods | a script that evicts them one by one and steers their replacements (`kubectl.sh`) |
-| `koordinator` | pods, with Koordinator | one `PodMigrationJob` per move: reserve on the target, then evict |
 | `virtctl` | KubeVirt virtual machines | `virtctl migrate` with the target as added node selector |
 | `openstack` | Nova servers | `openstack server migrate --live-migration --host` |
 | `proxmox` | Proxmox VE guests | `pvesh create .../migrate` |
@@ -12,7 +11,6 @@ None of these systems can choose a NUMA node, so moves within a machine are expo
 """
 
 import hashlib
-import json
 import re
 import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -155,56 +153,13 @@ def _kubectl_step(function: str, pod_id: str, nodes: Sequence[str], demand: Mapp
     return f"{command}  # {one_line(reason, MAX_COMMENT_LENGTH)}"
 
 
-def _koordinator_lines(plan: Plan) -> Iterator[str]:
-    yield "# NEEDS Koordinator in the cluster (koord-scheduler, koord-descheduler), and pods that it schedules."
-    yield "# kubectl apply -f this file: wave 1 starts. When it is done, let the next one go:"
-    yield "#   kubectl get podmigrationjobs -l allocenv/wave=2 -o name |"
-    yield '#     xargs -I{} kubectl patch {} --type merge -p \'{"spec":{"paused":false}}\''
-
-    plan_id = _plan_id(plan)
-    for move in _in_wave_order(plan):
-        if move.from_pm == move.to_pm:
-            yield _comment_on_local_move(move)
-        else:
-            yield f"---\n# wave {move.wave}, move {move.order}: {_comment(move)}"
-            yield json.dumps(_migration_job(move, f"allocenv-{plan_id}-{move.order}"), indent=1)  # JSON is valid YAML
-
-
-def _migration_job(move: Move, name: str) -> dict[str, object]:
-    """Return the migration of one pod as a Koordinator `PodMigrationJob` v1alpha1."""
-    namespace, _, pod = move.vm.rpartition("/")
-    requests = {resource: _quantity(resource, amount) for resource, amount in move.takes.items() if resource != "pods"}
-
-    target = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [move.to_pm]}]}
-    node_affinity = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [target]}}
-    reservation = {
-        "schedulerName": "koord-scheduler",
-        "tolerations": [{"operator": "Exists"}],
-        "affinity": {"nodeAffinity": node_affinity},
-        "containers": [{"name": "reserved", "image": "reserved", "resources": {"requests": requests}}],
-    }
-
-    return {
-        "apiVersion": "scheduling.koordinator.sh/v1alpha1",
-        "kind": "PodMigrationJob",
-        "metadata": {"name": name, "labels": {"allocenv/wave": str(move.wave)}},
-        "spec": {
-            "paused": move.wave > 1,
-            "ttl": "0s",  # a job of a later wave must not expire while it waits
-            "mode": "ReservationFirst",
-            "podRef": {"namespace": namespace or "default", "name": pod},
-            "reservationOptions": {"template": {"spec": {"template": {"spec": reservation}}}},
-        },
-    }
-
-
 def _virtctl_lines(plan: Plan) -> Iterator[str]:
     def command(move: Move) -> str:
         namespace, _, pod = move.vm.rpartition("/")
         name = move.owner or pod  # a table lists the virtual machines themselves
 
         options = ["-n", namespace] if namespace else []
-        options += ["--addedNodeSelector", f"kubernetes.io/hostname={move.to_pm}"]
+        options += ["--addedNodeSelector", f"kubernetes.io/hostname={plan.hostnames.get(move.to_pm, move.to_pm)}"]
         arguments = [*options, "--", name] if name.startswith("-") else [name, *options]
         return shlex.join(["virtctl", "migrate", *arguments])
 
@@ -309,7 +264,6 @@ def _proxmox_lines(plan: Plan) -> Iterator[str]:
 
 STYLES: dict[str, Callable[[Plan], Iterator[str]]] = {
     "kubectl": _kubectl_lines,
-    "koordinator": _koordinator_lines,
     "virtctl": _virtctl_lines,
     "openstack": _openstack_lines,
     "proxmox": _proxmox_lines,

@@ -1,10 +1,10 @@
 """Reading and writing `plan.json` and `plan.csv`.
 
-The JSON document, version 1:
+The JSON document, version 2:
 
 | field | content |
 |---|---|
-| `allocenv_plan` | 1, the version of this layout |
+| `allocenv_plan` | 2, the version of this layout |
 | `source`, `format` | the snapshot the plan was made for, and its format, such as `kubernetes` |
 | `objective` | the minimised objective, such as `cpu:16` (see `Objective.parse`) |
 | `bound` | lower bound of the objective for any plan with the same number of moves; null: unknown |
@@ -24,6 +24,9 @@ The JSON document, version 1:
 | `tightened` | planning constraints that are stricter than the cluster's own rules; with any, there is no `bound` |
 | `gpus` | GPUs `before` and `after`: `free`, `stranded`, and `fragmented` by FGD's measure; null: none, or unknown |
 | `overcommit`, `allow` | the vCPU ratio (per cluster if inferred) and `--allow` switches used to read the snapshot |
+| `memory_reserve` | the fraction of each host's memory that was kept free; null: the format has no reserve |
+| `stopped` | VMs that are not running, and stay on machines that are to be emptied |
+| `hostnames` | the label `kubernetes.io/hostname` of each target whose name differs from it |
 | `known` | all pods of each controller whose pods move, by which `check vm` recognises their replacements |
 | `checksum` | a checksum of the other fields, to detect damage; delete it if you edit the plan |
 
@@ -39,6 +42,7 @@ from dataclasses import asdict
 from math import inf, isfinite
 from os.path import isdir
 from pathlib import Path
+from typing import Any
 
 from allocenv.problems.vm.cluster.cluster import INT_MAX, Overcommit
 from allocenv.problems.vm.cluster.text import cells_text
@@ -58,7 +62,13 @@ from allocenv.utils.files.io import write_together
 from allocenv.utils.files.ownership import OutputFiles
 from allocenv.utils.migrations import Format
 
-FORMAT = Format(key="allocenv_plan")
+
+def _with_memory_reserve(plan: dict[str, Any]) -> dict[str, Any]:
+    """Format 2 stores the reserve, which had been fixed."""
+    return plan | {"memory_reserve": 0.05 if plan.get("format") in ("proxmox", "rvtools") else None}
+
+
+FORMAT = Format(migrations=[_with_memory_reserve], key="allocenv_plan")
 CURVE_FILE = "curve.csv"
 PICTURE_FILE = "before_after.png"
 CSV_COLUMNS = ("order", "wave", "vm", "takes", "from_pm", "from_cells", "to_pm", "to_cells", "gain", "reason")
@@ -131,6 +141,7 @@ def read_plan(path: str | Path) -> Plan:
     moves = [_parse_move(entry, order) for order, entry in enumerate(document.require("moves").elements(), 1)]
     curve = _parse_curve(document.require("curve"), len(moves))
     bound = document.find("bound")
+    reserve = document.find("memory_reserve")
     plan = Plan(
         source=document.text("source", max_length=MAX_TEXT_LENGTH),
         objective=_parse_objective(document.require("objective")),
@@ -155,6 +166,9 @@ def read_plan(path: str | Path) -> Plan:
         violations=tuple(_parse_violation(entry) for entry in document.elements("violations")),
         tightened=_parse_names(document, "tightened"),
         gpus=_parse_gpus(document.find("gpus")),
+        memory_reserve=None if reserve is None else reserve.real(0, 1),
+        stopped={pm: _parse_names(vms) for pm, vms in document.members("stopped").items()},
+        hostnames=document.text_map("hostnames"),
     )
 
     # The checksum comes last, since an error that names a field is more helpful.

@@ -16,6 +16,7 @@ from allocenv.utils.display.spelling import short_list
 
 MAX_ROWS = 40  # rows printed per table or list
 MAX_MACHINE_NAMES = 5  # machines named in one line of advice
+MAX_STOPPED_NAMES = 20  # for each machine; plan.json has all
 
 _SERVER_UUID = re.compile(r" \([0-9a-f-]{36}\)")
 
@@ -39,7 +40,9 @@ def violation_lines(plan: Plan) -> list[str]:
 
 def snapshot_lines(cluster: Cluster) -> list[str]:
     """Return the lines above every plan: how many VMs may not move, by reason, and what the file does not show."""
-    notes = [str(note) for note in cluster.notes]
+    notes = [str(note) for note in (*cluster.notes, *cluster.plan_notes)]
+    if cluster.memory_reserve:
+        notes.append(f"{reserve_text(cluster.memory_reserve)} is kept in reserve (see --memory-reserve).")
     if not cluster.pin_reasons:
         return notes
 
@@ -51,6 +54,11 @@ def snapshot_lines(cluster: Cluster) -> list[str]:
     if len(reasons) == 1:
         return [f"{heading} {reasons[0]}", *notes]
     return [heading, *(f"  {reason}" for reason in reasons), *notes]
+
+
+def reserve_text(fraction: float) -> str:
+    """Return a reserve of memory as in `5% of each host's memory`."""
+    return f"{100 * fraction:g}% of each host's memory"
 
 
 def closing_advice(plan: Plan, snapshot: Cluster, planned_cluster: Cluster) -> Iterator[str]:
@@ -112,6 +120,9 @@ def remarks(plan: Plan) -> list[str]:
         lines.append(f"{entry.vm} stays pending: {entry.reason}" if stays_pending else f"{entry.vm}: {entry.reason}")
     for machine, reasons in plan.drain.items():
         lines += [f"{machine} keeps {without_uuid(vm)}: it {reason}" for vm, reason in reasons.items()]
+    for machine, vms in plan.stopped.items():
+        names = short_list(vms, max_names=MAX_STOPPED_NAMES)
+        lines.append(f"{machine} keeps its powered-off VMs and templates, which plans do not move: {names}")
     lines = _truncated(lines)
 
     for rule, vms in plan.breaks.items():

@@ -71,6 +71,8 @@ def make_plan(
     if n_pending := int(placeholder_mask(cluster)[cluster.bin_of].sum()):
         curve = [float(n_pending)] * n_moves + [float(n_pending - len(placed_vms))]
 
+    emptied = _emptied_machines(current)
+    targets = dict.fromkeys(move.to_pm for move in moves)
     return Plan(
         source=cluster.source,
         objective=str(objective),
@@ -80,7 +82,7 @@ def make_plan(
         found_by=found_by,
         wave_cap=wave_cap,
         host_cap=host_cap,
-        emptied=_emptied_machines(current),
+        emptied=emptied,
         pinned=dict(Counter(cluster.pin_reasons.values())),
         pending=placed_vms,
         known=_pods_by_controller(cluster, moves),
@@ -89,6 +91,9 @@ def make_plan(
         format=cluster.format,
         breaks=broken_preferences(current),
         violations=find_violations(current),
+        memory_reserve=cluster.memory_reserve,
+        stopped={pm: cluster.stopped_vms[pm] for pm in (*drain, *emptied) if pm in cluster.stopped_vms},
+        hostnames={pm: cluster.hostnames[pm] for pm in targets if cluster.hostnames.get(pm, pm) != pm},
     )
 
 

@@ -92,6 +92,9 @@ class Plan:
     violations: tuple[Violation, ...] = ()
     tightened: tuple[str, ...] = ()  # planning constraints that are stricter than the cluster's own rules
     gpus: GPUChange | None = None  # None if the cluster has no GPUs, or if stranded ones cannot be told
+    memory_reserve: float | None = None  # the fraction of each host's memory that was kept free, if the format has one
+    stopped: Mapping[str, tuple[str, ...]] = field(default_factory=dict)  # machine to empty -> VMs that are not running
+    hostnames: Mapping[str, str] = field(default_factory=dict)  # target -> its label kubernetes.io/hostname, if other
 
     @property
     def before(self) -> float:

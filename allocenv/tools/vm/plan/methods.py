@@ -8,7 +8,7 @@ import numpy as np
 from allocenv.problems.vm.cluster.cluster import EVICTION, LIVE_MIGRATION, Cluster
 from allocenv.problems.vm.readers.pinning import UNEVEN_SPREAD
 
-METHODS = {"kubectl": EVICTION, "koordinator": EVICTION, "virtctl": LIVE_MIGRATION}  # by style
+METHODS = {"kubectl": EVICTION, "virtctl": LIVE_MIGRATION}  # by style
 
 # Why a pod that needs this method stays, worded to follow a count.
 _PIN_REASONS = {

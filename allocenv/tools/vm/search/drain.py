@@ -20,6 +20,7 @@ from allocenv.problems.vm.solvers.sweeps import improve_in_sweeps
 from allocenv.tools.vm.plan.transfers import Transfer, replay_transfers, total_demand
 from allocenv.tools.vm.search.gpu_models import SEE_SWITCH, other_model_mask
 from allocenv.tools.vm.search.search import PortfolioSearch, SearchOutcome
+from allocenv.tools.vm.search.shortfall import find_shortfall
 
 N_RETRIES = 4  # searches that share the time after the heuristic, each trying to move fewer other VMs
 
@@ -104,7 +105,7 @@ def remaining_vms(
     Args:
         machines: the ids of the drained machines.
         is_open: whether each machine accepts VMs, [N].
-        default_reason: the reason to give if no rule keeps the VM in place.
+        default_reason: the reason to give if neither a rule nor a sum shows why the VM has to stay.
     """
     stay_reasons: dict[str, dict[str, str]] = {name: {} for name in machines}
     if not machines:
@@ -115,16 +116,18 @@ def remaining_vms(
         final.move(*transfer)
 
     is_drained = np.isin(cluster.pm_ids, list(machines))
+    shortfall = find_shortfall(cluster, machines, is_open)
     for vm in np.flatnonzero(is_drained[final.bin_of]).tolist():
-        machine = cluster.pm_ids[final.bin_of[vm]]
-        stay_reasons[machine][cluster.vm_ids[vm]] = _why_it_remains(final, vm, is_drained, is_open, default_reason)
+        reason = _rule_that_keeps(final, vm, is_drained, is_open)
+        if not reason and shortfall:
+            reason = f"finds no room elsewhere: {shortfall}"
+        reason = reason or _why_no_room(final, vm, is_open & ~is_drained, default_reason)
+        stay_reasons[cluster.pm_ids[final.bin_of[vm]]][cluster.vm_ids[vm]] = reason
     return stay_reasons
 
 
-def _why_it_remains(
-    final: MutableCluster, vm: int, is_drained: BoolArray, is_open: BoolArray, default_reason: str
-) -> str:
-    """Return why a VM has to stay, naming the rule or resource if a single one excludes all other machines."""
+def _rule_that_keeps(final: MutableCluster, vm: int, is_drained: BoolArray, is_open: BoolArray) -> str:
+    """Return the rule that pins a VM, or that excludes all machines with room for it; empty if there is none."""
     cluster = final.cluster
     if pin_reason := cluster.pin_reasons.get(cluster.vm_ids[vm]):
         return singular(pin_reason)
@@ -150,10 +153,20 @@ def _why_it_remains(
         sufficient_reasons = (reason for reason, excluded in excluded_by.items() if excluded[has_room].all())
         reason = next(sufficient_reasons, "may run on no machine with room")
         return _qualified(reason, cluster, vm, has_room, is_drained) if is_open[has_room].any() else reason
+    return ""
 
-    is_candidate = ~is_drained & is_open & allowed
+
+def _why_no_room(final: MutableCluster, vm: int, is_target: BoolArray, default_reason: str) -> str:
+    """Return why a VM has found no room, naming the resource if a single one excludes all machines open to it."""
+    cluster = final.cluster
+    shape = cluster.shape_of[vm]
+    demands = cluster.demand[shape, : cluster.n_variants[shape]]
+
+    is_candidate = is_target & cluster.allowed[cluster.class_of[vm]]
     for resource, amount in total_demand(cluster, vm).items():
         rows = [row for row, row_name in enumerate(cluster.row_names) if in_mib(row_name, 0)[0] == resource]
+        if not (room_mask(demands[:, rows], cluster.capacity[rows]) & is_candidate).any():
+            return f"finds no room elsewhere: no machine open to it could hold {amount_text(resource, amount)}"
         if not (room_mask(demands[:, rows], final.free[rows]) & is_candidate).any():
             return f"{default_reason}: no machine open to it has {amount_text(resource, amount)} free"
     return default_reason

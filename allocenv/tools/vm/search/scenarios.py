@@ -39,6 +39,9 @@ def prepare_for_objective(snapshot: Cluster, objective: str) -> Cluster:
             gangs=snapshot.gangs,
             pending_affinities=snapshot.pending_affinities,
             tightened=snapshot.tightened,
+            memory_reserve=snapshot.memory_reserve,
+            stopped_vms=snapshot.stopped_vms,
+            hostnames=snapshot.hostnames,
         )
     if parsed_objective.empty and not parsed_objective.terms and not parsed_objective.fill:
         return close_machines(snapshot)

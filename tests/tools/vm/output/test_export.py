@@ -1,7 +1,5 @@
 """A plan as commands of the systems that carry it out."""
 
-import json
-
 import pytest
 
 from allocenv.tools.vm.output.export import STYLES, export_commands
@@ -17,32 +15,6 @@ PLAN = Plan(
         Move(3, "shop/web-2", "n2", (0,), "n2", (1,), {"cpu": 1000}, 0.0, "three", 2),
     ),
 )
-
-
-def test_pods_become_migration_jobs_that_wait_for_their_wave() -> None:
-    text = export_commands(PLAN, "koordinator")
-    first, second = text.split("---\n")[1:]
-    job, later = (json.loads(part[part.index("{") : part.rindex("}") + 1]) for part in (first, second))
-
-    assert job["kind"] == "PodMigrationJob"
-    assert job["spec"]["podRef"] == {"namespace": "shop", "name": "web-1"}
-    assert job["spec"]["paused"] is False
-    assert later["spec"]["paused"] is True
-    assert later["metadata"]["labels"] == {"allocenv/wave": "2"}
-    assert text.endswith("# move 3: shop/web-2 stays on n2, cell 0 -> 1: no command for that\n")
-
-
-def test_the_manifests_are_yaml() -> None:
-    yaml = pytest.importorskip("yaml")
-    jobs = list(yaml.safe_load_all(export_commands(PLAN, "koordinator")))
-    pod = jobs[0]["spec"]["reservationOptions"]["template"]["spec"]["template"]["spec"]
-    affinity = pod["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
-
-    assert affinity == {
-        "nodeSelectorTerms": [{"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n2"]}]}]
-    }
-    assert pod["containers"][0]["resources"]["requests"] == {"cpu": "1500m", "memory": "512Mi"}
-    assert len({job["metadata"]["name"] for job in jobs}) == len(jobs) == 2
 
 
 def test_virtual_machines_migrate_to_a_named_node() -> None:
@@ -69,9 +41,6 @@ def test_names_cannot_break_out_of_a_line(style: str) -> None:
 
     assert not any(line.startswith("not") for line in text.splitlines())
 
-    if style == "koordinator":
-        assert '"name": " #"' in text  # what follows the last slash is the name of the pod
-
 
 @pytest.mark.parametrize("style", STYLES)
 def test_every_export_begins_with_its_requirements(style: str) -> None:
@@ -79,7 +48,7 @@ def test_every_export_begins_with_its_requirements(style: str) -> None:
 
 
 def test_an_unknown_style_is_refused() -> None:
-    with pytest.raises(ValueError, match="kubectl, koordinator, virtctl, openstack"):
+    with pytest.raises(ValueError, match="kubectl, virtctl, openstack"):
         export_commands(PLAN, "telnet")
 
 

@@ -126,7 +126,7 @@ def test_a_plan_survives_its_file(tmp_path: Path, bound: float) -> None:
     assert [path.name for path in written] == ["plan.json", "plan.csv"]
     assert read_plan(tmp_path / "plans" / "one") == plan
     assert read_plan(written[0]) == plan
-    assert json.loads(written[0].read_text())["allocenv_plan"] == 1
+    assert json.loads(written[0].read_text())["allocenv_plan"] == 2
 
 
 def test_writing_a_plan_removes_the_files_of_the_previous_one(tmp_path: Path) -> None:
@@ -197,5 +197,8 @@ def test_a_broken_plan_file_names_the_field(tmp_path: Path, change: dict, field:
         read_plan(path)
 
 
-def test_the_sample_is_what_this_version_writes() -> None:
-    assert plan_json(read_plan(SAMPLE)) == json.dumps(with_checksum(json.loads(SAMPLE.read_text())), indent=1) + "\n"
+def test_this_version_writes_the_sample_with_the_fields_of_format_2() -> None:
+    added = {"allocenv_plan": 2, "memory_reserve": None, "stopped": {}, "hostnames": {}}
+    document = with_checksum(json.loads(SAMPLE.read_text()) | added)
+
+    assert plan_json(read_plan(SAMPLE)) == json.dumps(document, indent=1) + "\n"

@@ -57,7 +57,11 @@ def test_other_vms_make_room_with_as_few_moves_as_possible() -> None:
     [
         ({"movable": False, "pin_reason": "have a tag"}, "has a tag"),
         ({"may_run_on": frozenset("a")}, "may run on no other machine"),
-        ({"per_cell": {"cpu": 9000}}, "finds no room elsewhere: no machine open to it has 9 cores free"),
+        (
+            {"per_cell": {"cpu": 9000}},
+            "finds no room elsewhere: the VMs that must leave need 15 cores, and the machines open to them have 8 "
+            "cores free",
+        ),
     ],
 )
 def test_a_vm_that_cannot_leave_is_named_and_the_others_leave(change: dict, reason: str) -> None:
@@ -234,3 +238,13 @@ def test_vms_that_fit_leave_however_short_the_time_is():
 
     assert sorted(move.to_pm for move in planned.document.moves) == list("bbbbcccc")
     assert not planned.result.out_of_time
+
+
+@pytest.mark.parametrize(("cores", "reason"), [(9, "could hold 9 cores"), (6, "has 6 cores free")])
+def test_a_vm_that_fits_on_no_single_machine_is_told_what_it_lacks(cores: int, reason: str) -> None:
+    machines = [pm("a", 16), pm("b", 8), pm("c", 8)]
+    vms = [vm("stuck", "a", cores), vm("x", "b", 3, movable=False), vm("y", "c", 3, movable=False)]
+
+    plan = plan_drain(build_cluster("x", machines, vms), "a")
+
+    assert plan.drain["a"]["stuck"].endswith(f"no machine open to it {reason}")

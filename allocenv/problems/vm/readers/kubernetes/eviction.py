@@ -15,12 +15,14 @@ from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.kubernetes import labels
 from allocenv.problems.vm.readers.kubernetes.budgets import Budgets
 from allocenv.problems.vm.readers.kubernetes.gangs import gang_of
+from allocenv.problems.vm.readers.kubernetes.kubevirt import VirtualMachines
 from allocenv.problems.vm.readers.kubernetes.node_filters import tolerates_all_taints
 from allocenv.problems.vm.readers.kubernetes.objects import (
     Pod,
     annotations_of,
     controller_kinds,
     controller_name,
+    is_virtual_machine,
     per_template,
     priority_of,
     taints_of,
@@ -52,7 +54,7 @@ _REPLACING_CONTROLLERS = {"ReplicaSet", "StatefulSet", "ReplicationController"} 
 
 
 @per_template
-def pin_reason(pod: Pod, volumes: Volumes, budgets: Budgets, allow: frozenset[str]) -> str:
+def pin_reason(pod: Pod, volumes: Volumes, budgets: Budgets, machines: VirtualMachines, allow: frozenset[str]) -> str:
     """Return why the pod may not be moved; empty if it may. `allow` holds keys of `ALLOW_SWITCHES`."""
     controllers = controller_kinds(pod)
     annotations = annotations_of(pod.item)
@@ -63,7 +65,7 @@ def pin_reason(pod: Pod, volumes: Volumes, budgets: Budgets, allow: frozenset[st
     if gang_of(pod) is not None or labels.RAY_CLUSTER in pod.labels:
         return GANG
     if is_virtual_machine(pod):  # live migration keeps its data, and its budget only blocks evictions
-        return volumes.pin_reason(pod, migrates_live=True)
+        return machines.pin_reason(pod)
 
     if not uses_default_scheduler(pod):
         return OTHER_SCHEDULER
@@ -105,11 +107,6 @@ def eviction_cost(pod: Pod) -> float:
 def owner_of(pod: Pod) -> Owner:
     """Return the name of the pod's controller, and how the pod moves."""
     return Owner(controller_name(pod), LIVE_MIGRATION if is_virtual_machine(pod) else EVICTION)
-
-
-def is_virtual_machine(pod: Pod) -> bool:
-    """Return whether the pod runs a KubeVirt virtual machine."""
-    return controller_kinds(pod) == {"VirtualMachineInstance"}
 
 
 def is_protected_node(node: Field) -> bool:

@@ -147,6 +147,11 @@ def controller_uid(pod: Pod) -> str:
     return controllers[0].text("uid") if controllers else ""
 
 
+def is_virtual_machine(pod: Pod) -> bool:
+    """Return whether the pod runs a KubeVirt virtual machine."""
+    return controller_kinds(pod) == {"VirtualMachineInstance"}
+
+
 def controller_name(pod: Pod) -> str:
     """Return the name of the controller that would recreate the pod; empty if it is not known."""
     controllers = _controllers(pod)

@@ -11,6 +11,7 @@ from allocenv.problems.vm.readers.kubernetes.objects import (
     NodeSet,
     ObjectsByKind,
     Pod,
+    is_virtual_machine,
     name_of,
     namespace_of,
     per_template,
@@ -20,9 +21,9 @@ from allocenv.problems.vm.readers.kubernetes.selectors import Requirement, selec
 UNKNOWN_VOLUME = "use volumes that the file does not show (add pvc,pv to the kubectl get)"
 NODE_DISK = "use a disk of their node"
 SHARED_VOLUME = "share a volume that only one node can mount"
-UNSHARED_DISK = "have a claim that is not ReadWriteMany, which rules out a live migration"
 
 _SINGLE_NODE_MODES = {"ReadWriteOnce", "ReadWriteOncePod"}
+_VM_STATE = "vm-state"  # the volume with a virtual machine's TPM and EFI; see KubeVirt's `backend-storage.go`
 
 
 class Claim(NamedTuple):
@@ -50,33 +51,37 @@ class Volumes:
     def claims_of(self, pod: Pod) -> list[Claim]:
         return [self._claim(pod.namespace, name) for name in _claim_names(pod)]
 
+    def kept_claims_of(self, pod: Pod) -> list[Claim]:
+        """Return the claims that the pod keeps if it moves. A virtual machine's state is copied to a new one."""
+        return [claim for claim in self.claims_of(pod) if claim.name != _state_claim_name(pod)]
+
     def volumes_of(self, pod: Pod) -> list[Field]:
-        """Return the pod's volumes that are in the file."""
-        return [claim.volume for claim in self.claims_of(pod) if claim.volume is not None]
+        """Return the volumes of the `kept_claims_of` the pod that are in the file."""
+        return [claim.volume for claim in self.kept_claims_of(pod) if claim.volume is not None]
 
     def drivers_of(self, pod: Pod) -> list[str]:
         """Return the CSI driver of each of the pod's volumes; a volume yet to be provisioned has that of its class."""
         drivers = []
-        for volume in self.volumes_of(pod):
-            if volume.find("spec", "csi"):
-                drivers.append(volume.name("spec", "csi", "driver"))
+        for claim in self.claims_of(pod):
+            if claim.volume is not None and claim.volume.find("spec", "csi"):
+                drivers.append(claim.volume.name("spec", "csi", "driver"))
         for storage_class in self._storage_classes_of(pod):
             if storage_class.find("provisioner"):
                 drivers.append(storage_class.name("provisioner"))
         return drivers
 
-    def pin_reason(self, pod: Pod, migrates_live: bool = False) -> str:
-        """Return why its volumes prevent the pod from moving; empty if they do not."""
-        claims = self.claims_of(pod)
-        if any(claim.volume is None for claim in claims) or _has_inline_cloud_disk(pod):
+    def location_reason(self, pod: Pod) -> str:
+        """Return why the pod's volumes may be out of reach from any other node; empty if they are not."""
+        if any(claim.volume is None for claim in self.kept_claims_of(pod)) or _has_inline_cloud_disk(pod):
             return UNKNOWN_VOLUME
-        if any(_is_node_disk(volume) for volume in self.volumes_of(pod)):
-            return NODE_DISK
+        return NODE_DISK if any(_is_node_disk(volume) for volume in self.volumes_of(pod)) else ""
 
-        if migrates_live:  # as in `checkVolumesForMigration` of KubeVirt's virt-handler
-            return "" if all("ReadWriteMany" in claim.access_modes for claim in claims) else UNSHARED_DISK
+    def pin_reason(self, pod: Pod) -> str:
+        """Return why its volumes prevent the pod from being evicted; empty if they do not."""
+        if reason := self.location_reason(pod):
+            return reason
 
-        for claim in claims:
+        for claim in self.claims_of(pod):
             is_single_node = claim.access_modes and claim.access_modes <= _SINGLE_NODE_MODES
             if claim.is_shared and is_single_node:
                 return SHARED_VOLUME
@@ -157,3 +162,10 @@ def _claim_names(pod: Pod) -> list[str]:
         elif volume.find("ephemeral"):  # its claim is named after the pod, which therefore has a template of its own
             names.append(f"{pod.name}-{volume.name('name')}")
     return list(dict.fromkeys(names))
+
+
+@per_template
+def _state_claim_name(pod: Pod) -> str:
+    volumes = pod.spec.elements("volumes") if is_virtual_machine(pod) else []
+    states = [volume for volume in volumes if volume.text("name") == _VM_STATE]
+    return states[0].text("persistentVolumeClaim", "claimName") if states else ""
