@@ -184,9 +184,7 @@ def _guess_time_unit(name: str, column: list[str]) -> str:
     if holds_times_of_day(column):
         return "s"
     if column and DATE_PATTERN.match(column[0]):
-        if re.match(r"\d{4}", column[0]):
-            return "ymd"
-        return "mdy" if "/" in column[0] else "dmy"
+        return _date_order(column)
 
     units = [word for word in _split_words(name) if word in TIME_SCALES]
     if units:
@@ -194,6 +192,23 @@ def _guess_time_unit(name: str, column: list[str]) -> str:
 
     has_microseconds = any(re.search(r"[.,]\d{6}", field) and readings(field) for field in column)
     return "s" if has_microseconds else "UNIT"
+
+
+def _date_order(column: list[str]) -> str:
+    """Return the order of the parts of some dates, or the placeholder `dmy|mdy` if they do not show it."""
+    if re.match(r"\d{4}", column[0]):
+        return "ymd"
+    if re.match(r"\d+\.", column[0]):
+        return "dmy"
+
+    dates = [re.split(r"\D", field)[:2] for field in column if DATE_PATTERN.match(field)]
+    firsts, seconds = ({int(part[-2:]) for part in parts} for parts in zip(*dates, strict=True))
+
+    # No month is above 12, and the day changes more often than the month.
+    first_is_day, second_is_day = ((max(values) > 12, len(values)) for values in (firsts, seconds))
+    if first_is_day == second_is_day:
+        return "dmy|mdy"
+    return "dmy" if first_is_day > second_is_day else "mdy"
 
 
 def _guess_codes(name: str, codes: list[str]) -> str:

@@ -584,6 +584,7 @@ def parse_date(text: Array, begin: int, end: int, date_type: int, parts: LongArr
     """Parse a date and time. Return the nanoseconds since 1970, and the status. `parts` is scratch space."""
     last_part, position = _split_date(text, begin, end, parts, 0)
     _convert_to_24_hours(text, position, end, parts)
+    offset_minutes = _utc_offset(text, position, end)
 
     if date_type == DATE_YMD:
         year, month, day = parts[:3]
@@ -599,8 +600,28 @@ def parse_date(text: Array, begin: int, end: int, date_type: int, parts: LongArr
         return 0, NOT_A_DATE
 
     hours = 24 * _days_since_1970(year, month, day) + parts[HOUR]
-    seconds = (hours * 60 + parts[MINUTE]) * 60 + parts[SECOND]
+    seconds = (hours * 60 + parts[MINUTE] - offset_minutes) * 60 + parts[SECOND]
     return seconds * 1_000_000_000 + parts[NANOSECOND], OK
+
+
+@kernel
+def _utc_offset(text: Array, position: int, end: int) -> int:
+    """Return the minutes of an offset such as +02:00, -0530 or +02 in the text that follows a time; 0 if none."""
+    while position < end and text[position] != PLUS and text[position] != MINUS:
+        position += 1
+    if position == end:
+        return 0
+
+    sign = -1 if text[position] == MINUS else 1
+    digits = 0
+    n_digits = 0
+    for index in range(position + 1, min(position + len("+00:00"), end)):
+        if _is_digit(text[index]):
+            digits = 10 * digits + (text[index] - ZERO)
+            n_digits += 1
+        elif text[index] != COLON:
+            break
+    return sign * (60 * digits if n_digits <= 2 else 60 * (digits // 100) + digits % 100)
 
 
 @kernel

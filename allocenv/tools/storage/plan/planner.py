@@ -11,6 +11,8 @@ The selection rules are:
   If none qualifies, the faster of those two baselines is recommended.
 - When a difference could be noise, the simpler choice wins.
 - In an open loop, a setting is never recommended if the slow device cannot keep up with the requests.
+- Real caches also write dirty pages back while they are idle, which is not simulated. So write-back may be recommended,
+  but is never advised against.
 """
 
 import math
@@ -28,7 +30,7 @@ from allocenv.problems.storage.simulator.system import System
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.problems.storage.solvers.heuristics import FixedTarget
 from allocenv.tools.storage.plan.cache_admission import CachePolicy
-from allocenv.tools.storage.plan.stacks import Setting, Stack, admission_rule, setting_commands
+from allocenv.tools.storage.plan.stacks import Setting, Stack, admission_rule, delays_writes, setting_commands
 
 MIN_TUNING_GAIN = 0.02  # a setting needs this relative gain on the half on which it is chosen
 TIE_TOLERANCE = 0.01  # smaller relative gains over both halves are noise
@@ -85,6 +87,7 @@ class Advice:
 
     # For each half of the trace, the usual latency with a cache (in this setting, or else the default) and without
     halves: tuple[tuple[float, float], ...]
+    has_writes: bool  # whether the trace has any
 
     @property
     def is_default(self) -> bool:
@@ -96,9 +99,20 @@ class Advice:
         return self.setting is None and self.off.overloaded
 
     @property
+    def leaves_write_back_open(self) -> bool:
+        """Whether write-back has lost in the simulation, which says nothing about a cache that cleans when idle."""
+        return self.has_writes and not delays_writes(self.setting) and not self.needs_faster_device
+
+    @property
+    def has_verdict(self) -> bool:
+        """Whether anything is recommended. A stack that can only write back is not switched off for having lost."""
+        only_writes_back = all(map(delays_writes, self.stack.coupled_settings()))
+        return not self.needs_faster_device and not (only_writes_back and self.leaves_write_back_open)
+
+    @property
     def commands(self) -> list[str]:
         """The shell commands that apply the recommendation."""
-        if self.needs_faster_device:
+        if not self.has_verdict:
             return []
         if self.setting is None:
             return list(self.stack.off_commands)
@@ -140,6 +154,7 @@ def advise(trace: Trace, system: System, stack: Stack) -> Advice:
         off=mean_latencies[None],
         default=mean_latencies[stack.default],
         halves=halves,
+        has_writes=bool(trace.requests.is_write.any()),
     )
 
 

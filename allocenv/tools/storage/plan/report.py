@@ -1,6 +1,6 @@
 """The results of `allocenv plan storage`, as text for the terminal and as the content of plan.json."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,7 +13,7 @@ from allocenv.problems.storage.simulator.simulation import MIN_RELIABLE_REQUESTS
 from allocenv.problems.storage.simulator.system import DAY_US, System
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.tools.storage.plan.planner import TIE_TOLERANCE, Advice
-from allocenv.tools.storage.plan.stacks import admission_rule, format_size, setting_label
+from allocenv.tools.storage.plan.stacks import delays_writes, format_size, setting_label
 from allocenv.utils.display.console import summary_table
 from allocenv.utils.notes import Note, Weight
 
@@ -50,6 +50,12 @@ DELAYED_WRITES = Note(
     "with write-back and writecache, new data is stored only on the cache device for a while. If it fails, that data "
     "is lost: mirror it, or use write-through.",
     Weight.CAUTION,
+)
+
+NO_CLEANING = Note(
+    "Where write-back is not recommended, there is no verdict on it. Real caches write dirty pages back while they are "
+    "idle, which is not simulated, so it may be faster than it was here.",
+    Weight.SETTING,
 )
 
 
@@ -112,13 +118,14 @@ def to_document(plan: Plan) -> dict[str, Any]:
 
 def _stack_entry(advice: Advice, is_reliable: bool) -> dict[str, Any]:
     setting = None
-    if is_reliable and not advice.needs_faster_device:
+    if is_reliable and advice.has_verdict:
         setting = "off" if advice.setting is None else setting_label(advice.setting)
 
     return {
         "stack": advice.stack.title,
         "setting": setting,
         "is_default": is_reliable and advice.is_default,
+        "leaves_write_back_open": is_reliable and advice.leaves_write_back_open,
         "commands": advice.commands if is_reliable else [],
         "latency": advice.latency._asdict() if is_reliable else None,
         "off": advice.off._asdict(),
@@ -209,7 +216,9 @@ def _print_best_settings(console: Console, plan: Plan) -> None:
     for advice in plan.advice.values():
         _print_stack(console, advice, slow_name=plan.system.devices[BACKING].name)
 
-    if any(map(_delays_writes, plan.advice.values())):
+    if any(advice.leaves_write_back_open for advice in plan.advice.values()):
+        console.print(f"\n{NO_CLEANING}", highlight=False)
+    if any(delays_writes(advice.setting) for advice in plan.advice.values()):
         console.print(f"\n{DELAYED_WRITES}", highlight=False)
 
 
@@ -241,14 +250,22 @@ def _print_stack(console: Console, advice: Advice, slow_name: str) -> None:
 
 def _headline(advice: Advice) -> str:
     if advice.needs_faster_device:
-        verdict = "no recommendation"
-    elif advice.setting is None:
+        return f"{advice.stack.title}: no recommendation"
+    if not advice.has_verdict:
+        return f"{advice.stack.title}: no verdict"
+
+    if advice.setting is None:
         verdict = "switch it off"
     elif advice.is_default:
         verdict = f"keep the default: {setting_label(advice.setting)}"
     else:
         verdict = setting_label(advice.setting)
-    return f"{advice.stack.title}: {verdict}"
+    return f"{advice.stack.title}{_scope([advice])}: {verdict}"
+
+
+def _scope(all_advice: Sequence[Advice]) -> str:
+    """Return the words that limit a verdict to the modes on which the simulation can decide."""
+    return ", write-back aside" if any(advice.leaves_write_back_open for advice in all_advice) else ""
 
 
 def _halves_disagree(advice: Advice) -> bool:
@@ -269,26 +286,18 @@ def _cautions(advice: Advice, slow_name: str) -> Iterator[str]:
         yield f"at worst slower than off ({advice.latency.waiting:,.1f} us against {advice.off.usual:,.1f})."
 
 
-def _delays_writes(advice: Advice) -> bool:
-    """Return whether, in the recommended setting, written data may be stored only on the cache device."""
-    if advice.setting is None:
-        return False
-
-    rule, write_through = admission_rule(advice.setting)
-    return rule.writes and not write_through
-
-
 def _recommendation(all_advice: list[Advice]) -> str:
     """Return which cache to choose, in one sentence."""
     helpful_advice = [advice for advice in all_advice if advice.setting is not None]
     if not helpful_advice:
         if any(advice.needs_faster_device for advice in all_advice):
             return "Recommended: no cache, but a faster device."
-        return "Recommended: no cache."
+        return f"Recommended{_scope(all_advice)}: no cache."
 
     best = min(helpful_advice, key=lambda advice: advice.latency.score)
     tied_advice = [
         advice for advice in helpful_advice if (1 - TIE_TOLERANCE) * advice.latency.score <= best.latency.score
     ]
     choices = " or ".join(f"{advice.stack.title} ({setting_label(advice.setting or ())})" for advice in tied_advice)
-    return f"Recommended: {choices}: {best.latency.usual:,.1f} us against {best.off.usual:,.1f} without."
+    latencies = f"{best.latency.usual:,.1f} us against {best.off.usual:,.1f} without"
+    return f"Recommended{_scope(tied_advice)}: {choices}: {latencies}."

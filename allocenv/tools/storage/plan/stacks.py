@@ -17,6 +17,8 @@ KIB = 1024
 MIB = 1024**2
 GIB = 1024**3
 
+_FLUSH = "  # from write-back or write-only: add -f yes"  # casadm does not leave these modes without it
+
 
 class Option(NamedTuple):
     """One option of a knob."""
@@ -73,6 +75,15 @@ def admission_rule(setting: Setting, page_bytes: int = PAGE_BYTES) -> tuple[Admi
     return AdmissionRule(**effects), write_through
 
 
+def delays_writes(setting: Setting | None) -> bool:
+    """Return whether written data may be stored only on the cache device for a while, as with write-back."""
+    if setting is None:
+        return False
+
+    rule, write_through = admission_rule(setting)
+    return bool(rule.writes) and not write_through
+
+
 def format_size(n_bytes: int) -> str:
     """Return a size as text, such as `16 KiB`."""
     if n_bytes >= GIB:
@@ -89,10 +100,10 @@ def _option(label: str, *commands: str, **effects: int) -> Option:
 
 def _open_cas() -> Stack:
     cache_mode = (
-        _option("write-through", "casadm -Q -i 1 -c wt", write_through=True),
+        _option("write-through", f"casadm -Q -i 1 -c wt{_FLUSH}", write_through=True),
         _option("write-back", "casadm -Q -i 1 -c wb"),
         _option("write-only", "casadm -Q -i 1 -c wo", reads=False),
-        _option("write-around", "casadm -Q -i 1 -c wa", writes=False),
+        _option("write-around", f"casadm -Q -i 1 -c wa{_FLUSH}", writes=False),
     )
 
     promotion = [_option("", "casadm -X -n promotion -i 1 -p always")]
@@ -111,7 +122,7 @@ def _open_cas() -> Stack:
 
     return Stack(
         title="Open CAS",
-        off_commands=("casadm -Q -i 1 -c pt  # from write-back: add -f yes",),
+        off_commands=(f"casadm -Q -i 1 -c pt{_FLUSH}",),
         knobs=(cache_mode, tuple(promotion), tuple(size_limit), tuple(cutoff)),
         n_coupled=2,
     )

@@ -14,7 +14,9 @@ from allocenv.problems.storage.solvers.registry import POLICIES
 from allocenv.problems.storage.solvers.s3_fifo import S3Fifo
 from allocenv.tools.storage.plan.cache_admission import AdmissionRule, CachePolicy
 from allocenv.tools.storage.plan.planner import advise
+from allocenv.tools.storage.plan.report import Plan, print_plan, to_document
 from allocenv.tools.storage.plan.stacks import STACKS, admission_rule, setting_commands
+from allocenv.utils.display.console import printed_text
 from tests.reference.storage_cache_reference import SlowAdmission, SlowCache
 
 H_PAGE_US = 10  # to read or write one page
@@ -234,7 +236,28 @@ def test_a_cache_does_not_hide_that_the_disk_is_too_slow(devices, loop):
     assert advice.latency.usual > 0.9 * advice.off.usual
     assert advice.default.usual > 0.5 * advice.off.usual
     assert advice.needs_faster_device == (loop == "open")
-    assert bool(advice.commands) == (loop == "closed")
+    assert advice.commands == []
+
+
+def test_write_back_is_never_advised_against():
+    """Writes to distinct pages fill the cache, which a real one would clean in the pauses between them."""
+    pages = 2 * np.random.default_rng(0).permutation(2000)
+    system = System.from_names("H&L", loop="closed")
+
+    def report(is_write):
+        trace = trace_of(pages, write=is_write, time=10**9 * np.arange(2000))
+        plan = Plan(trace, system, {name: advise(trace, system, stack) for name, stack in STACKS.items()}, {})
+        return to_document(plan)["stacks"], printed_text(lambda console: print_plan(console, plan))
+
+    stacks, text = report(is_write=True)
+    assert (stacks["lvm"]["setting"], stacks["lvm"]["commands"]) == (None, [])
+    assert all(stack["leaves_write_back_open"] for stack in stacks.values())
+    assert "LVM writecache: no verdict" in text
+    assert "Recommended, write-back aside: no cache." in text
+
+    stacks, text = report(is_write=False)
+    assert stacks["lvm"]["setting"] == "off"
+    assert "write-back aside" not in text
 
 
 def test_a_cache_that_relieves_the_disk_enough_is_advised():
