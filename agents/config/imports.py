@@ -7,6 +7,7 @@ from typing import Any
 from allocenv.agents.config.errors import ConfigError
 from allocenv.agents.config.overrides import flatten_tables, parse_assignments
 from allocenv.agents.config.toml import read_toml
+from allocenv.agents.files import formats
 from allocenv.agents.files.stored_code import untrusted_file
 from allocenv.utils.code.imports import is_import_path
 from allocenv.utils.code.trust import is_code_trusted
@@ -15,8 +16,14 @@ _ADVICE = "If you trust it, write `allocenv --trust-code COMMAND`, or in Python 
 
 
 def read_config_file(file: Path) -> dict[str, Any]:
-    """Return the tables of a config file. Raises InputError if it is not TOML, or fails `validate_imports`."""
+    """Return the tables of a config file. Raises InputError if it is not TOML, or fails `validate_imports`.
+
+    A complete config, such as a run has stored, comes in the present format.
+    """
     tables = read_toml(file)
+    if tables.get("inherit") is False:
+        tables = formats.CONFIG.upgraded(tables, str(file), ConfigError)
+
     validate_imports(tables, file)
     return tables
 

@@ -39,6 +39,7 @@ from allocenv.agents.config.resolving import (
     with_problem,
 )
 from allocenv.agents.config.tables import get_table, read_value
+from allocenv.agents.files import formats
 from allocenv.agents.registry import agent_settings
 from allocenv.problems.registry import PROBLEMS, form_name, split_form, with_users_paths
 from allocenv.utils.code.provenance import is_command_line
@@ -91,6 +92,8 @@ class ConfigLayers:
         if not isinstance(config, Mapping) and not os.path.isfile(config):
             return cls._on_built_in(os.fspath(config), NO_CHANGES, changes)
 
+        if isinstance(config, Mapping) and formats.CONFIG.key in config:  # the user has read a stored config
+            config = formats.CONFIG.upgraded(to_plain(config), "config", ConfigError)
         file = ConfigTables(to_plain(config), "config", "run") if isinstance(config, Mapping) else read_config(config)
         layers = cls._of_file(file, changes)
 

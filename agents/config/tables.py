@@ -19,6 +19,9 @@ def get_table(tables: Mapping[str, Any], name: str, source: str) -> Mapping[str,
     return table
 
 
+NO_KEY = {"is_key": False}  # the metadata of a field that no file may set
+
+
 def read_table(table: Mapping[str, Any], table_class: type[T], source: str, table_name: str) -> T:
     """Return a table as a dataclass.
 
@@ -42,7 +45,8 @@ def read_value(value: object, value_type: type[T], source: str, dotted_key: str)
 
 def validate_keys(table: Mapping[str, Any], table_class: type[Any], source: str, table_name: str = "") -> None:
     """Raise ConfigError, with a spelling hint, if a key is not an argument of the dataclass."""
-    known_keys = sorted(field.name for field in dataclasses.fields(table_class) if field.init)
+    fields = dataclasses.fields(table_class)
+    known_keys = sorted(field.name for field in fields if field.init and field.metadata != NO_KEY)
 
     for key in table:
         if key not in known_keys:

@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from safetensors import SafetensorError
 
-from allocenv.agents.files import formats
-from allocenv.agents.files.model_cards import OUTSIDE_DATA, ModelCard
+from allocenv.agents.files.model_cards import ModelCard, read_card
 from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.files.io import read_content
 from allocenv.utils.hashing import checksum
@@ -34,7 +33,7 @@ def read_exported(file: Path) -> tuple[Weights, ModelCard]:
     from safetensors.torch import load  # imports torch
 
     card_file = file.with_suffix(".json")
-    card = formats.MODEL_CARD.read(card_file, editable=[OUTSIDE_DATA])
+    card = read_card(card_file)
 
     content = read_content(file)
     try:

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Mapping
-from dataclasses import asdict
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +11,7 @@ from allocenv.agents.config.earlier_defaults import with_stored_defaults
 from allocenv.agents.config.overrides import apply_override, flatten_tables
 from allocenv.agents.data.training_data import DataHistory, RunData
 from allocenv.agents.files import formats
-from allocenv.agents.run_code import VERSION, changed_parts, code_of, named_code
+from allocenv.agents.run_code import changed_parts, code_of, named_code
 from allocenv.agents.training.preflight import read_init
 from allocenv.agents.training.run_dir import CHANGEABLE_KEYS, first_difference
 from allocenv.agents.tuning.trial_configs import NEW_SEARCH_ADVICE
@@ -19,6 +19,7 @@ from allocenv.agents.tuning.trials import configs_with_data
 from allocenv.utils.code.provenance import library_version
 from allocenv.utils.files.io import write_atomically
 from allocenv.utils.hashing import fingerprint
+from allocenv.utils.validation import convert
 
 SEARCH_FILE = "search.json"
 
@@ -31,40 +32,50 @@ _CODE = "the code of "
 _RANGE = "the range of "
 
 
-def as_begun(folder: Path, config: RunConfig, users_entries: Mapping[str, Any]) -> RunConfig:
+@dataclass(frozen=True)
+class StoredSearch:
+    """The content of `search.json`."""
+
+    search: dict[str, Any]  # the conditions
+    version: str  # of allocenv, when the search began
+    chosen: list[str]  # the dotted keys of the settings that the user has chosen
+    defaults_follow: bool = True  # whether a trial's values also change the defaults that depend on them
+
+    @classmethod
+    def read(cls, folder: Path) -> "StoredSearch":
+        """Read a search's file. Raises InputError if it is missing or damaged."""
+        file = folder / SEARCH_FILE
+        return convert(formats.SEARCH.read(file), cls, str(file))
+
+
+def as_begun(folder: Path, config: RunConfig) -> RunConfig:
     """Return the config with the defaults of the folder's search, if another version of allocenv has begun one."""
-    stored = _read(folder) if (folder / SEARCH_FILE).is_file() else None
-    if stored is None or (version := stored.get(_CODE + VERSION, "0.16")) == library_version():
+    stored = StoredSearch.read(folder) if (folder / SEARCH_FILE).is_file() else None
+    if stored is None or stored.version == library_version():
         return config
 
     free_settings = {key: value for key, value in flatten_tables(config.to_dict()).items() if key in _FREE_KEYS}
-    ranges = {key.removeprefix(_RANGE): entries for key, entries in stored.items() if key.startswith(_RANGE)}
-    earlier = _stored_config(folder, stored | free_settings, ranges)
-    return with_stored_defaults(config, earlier, users_entries, folder, version)
+    ranges = {key.removeprefix(_RANGE): entries for key, entries in stored.search.items() if key.startswith(_RANGE)}
+    earlier = _stored_config(folder, stored.search | free_settings, ranges)
+    return with_stored_defaults(config, replace(earlier, chosen=frozenset(stored.chosen)), folder, stored.version)
 
 
 def validate_same_search(folder: Path, config: RunConfig) -> None:
     """Record the search in the folder. Raises ConfigError if new trials could not be compared with those in it."""
     present = _as_json(_settings(config) | _other_conditions(config))
     if not (folder / SEARCH_FILE).is_file():
-        write_atomically(folder / SEARCH_FILE, json.dumps({**formats.SEARCH.marker, "search": present}, indent=1))
+        search = StoredSearch(present | formats.CONFIG.marker, library_version(), sorted(config.chosen))
+        write_atomically(folder / SEARCH_FILE, json.dumps(formats.SEARCH.marker | asdict(search), indent=1))
 
-    # The stored settings are read as a config, which fills in those that have been added since.
-    stored = _read(folder)
-    stored |= _as_json(_settings(_stored_config(folder, stored, {})))
+    # The stored settings are read as a config, which migrates them and fills in those that have been added since.
+    conditions = StoredSearch.read(folder).search
+    stored = {key: value for key, value in conditions.items() if key.startswith(_ARTICLE)}
+    stored |= _as_json(_settings(_stored_config(folder, conditions, {})))
 
     edited_parts = changed_parts(_code_in(stored), _code_in(present))
     name = first_difference(_without_code(present), _without_code(stored)) or (edited_parts and _CODE + edited_parts[0])
     if name:
         raise ConfigError.saying(str(folder), f"{name} has changed since this search began. {NEW_SEARCH_ADVICE}")
-
-
-def _read(folder: Path) -> dict[str, Any]:
-    document = formats.SEARCH.read(folder / SEARCH_FILE)
-    if "engine" in document:
-        advice = "Train with its best.toml, or start a new search with --set name=NAME"
-        raise ConfigError.saying(str(folder), f"a search from before version 0.16 cannot be continued. {advice}")
-    return dict(document.get("search", {}))
 
 
 def _stored_config(folder: Path, conditions: Mapping[str, Any], ranges: Mapping[str, Mapping[str, Any]]) -> RunConfig:
@@ -77,7 +88,9 @@ def _stored_config(folder: Path, conditions: Mapping[str, Any], ranges: Mapping[
     for key, value in conditions.items():
         if not key.startswith(_ARTICLE):
             apply_override(tables, key, value)
-    return RunConfig.from_dict(tables, str(folder / SEARCH_FILE))
+
+    source = str(folder / SEARCH_FILE)
+    return RunConfig.from_dict(formats.CONFIG.upgraded(tables, source, ConfigError), source)
 
 
 def _settings(config: RunConfig) -> dict[str, Any]:

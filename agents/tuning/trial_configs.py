@@ -3,7 +3,6 @@
 import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -12,7 +11,7 @@ from allocenv.agents.config.overrides import flatten_tables
 from allocenv.agents.files.runs import CONFIG_FILE
 from allocenv.agents.training.run_dir import CHANGEABLE_KEYS, first_difference
 from allocenv.agents.training.validation import with_params_that_fit
-from allocenv.agents.tuning.trials import Trial, with_values
+from allocenv.agents.tuning.trials import Trial
 from allocenv.utils.errors import UserError
 
 #: Given values by dotted key, it returns the config that `train` would have with them as further overrides.
@@ -35,21 +34,18 @@ class TrialConfigs:
     def continuing(
         cls, searched: RunConfig, configure: Configure, folder: Path, trials: Sequence[Trial]
     ) -> "TrialConfigs":
-        """Return configs in which each value means what it has meant in the folder's trials so far.
-
-        If those have changed nothing but the searched entries, as all did up to version 0.16, new ones do the same.
+        """Return the configs for a folder that may already hold trials.
 
         Raises:
             ConfigError: a trial's values would now give another config than the one with which it has run.
         """
-        runs = [trial for trial in trials if not trial.is_config and (folder / trial.name / CONFIG_FILE).is_file()]
-        stored = [(trial, RunConfig.of_run(folder / trial.name)) for trial in runs]
-
-        for configs in (cls(searched, configure), cls(searched, partial(with_values, searched))):
-            change = next(filter(None, (configs._change(trial, config) for trial, config in stored)), None)
-            if change is None:
-                return configs
-        raise ConfigError.saying(str(folder), f"{change} has changed since this search began. {NEW_SEARCH_ADVICE}")
+        configs = cls(searched, configure)
+        for trial in trials:
+            has_run = not trial.is_config and (folder / trial.name / CONFIG_FILE).is_file()
+            if has_run and (change := configs._change(trial, RunConfig.of_run(folder / trial.name))):
+                statement = f"{change} has changed since this search began. {NEW_SEARCH_ADVICE}"
+                raise ConfigError.saying(str(folder), statement)
+        return configs
 
     def of(self, trial: Trial, ending: str) -> RunConfig:
         """Return a trial's config, with this ending to its name. Raises UserError if its values do not suit it."""

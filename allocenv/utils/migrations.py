@@ -20,6 +20,10 @@ class NewerFormatError(UserError):
     """A later version of allocenv has written the file. This is no InputError, so nothing takes it for damage."""
 
 
+class UnconvertibleError(Exception):
+    """A migration cannot convert a file. The message says why, and what to do; `Format` adds the file's name."""
+
+
 @dataclass(frozen=True)
 class Format:
     """The history of one kind of stored file. To change the format, append a migration.
@@ -58,13 +62,16 @@ class Format:
 
         Raises:
             NewerFormatError: the format is newer than the present one.
-            InputError: the marker is invalid, or the format is older than any migration.
+            InputError: the marker is invalid, the format is older than any migration, or one cannot convert the file.
         """
         number = self.number_of(document, source, error_class)
 
         entries = {key: value for key, value in document.items() if key != self.key}
         for migration in self.migrations[number - self.oldest :]:
-            entries = migration(entries)
+            try:
+                entries = migration(entries)
+            except UnconvertibleError as error:
+                raise error_class.saying(source, str(error)) from None
         return entries
 
     def read(self, file: Path, editable: Collection[str] = ()) -> dict[str, Any]:

@@ -131,6 +131,23 @@ def sb3_model(file, algorithm, problem, instances, params, training_params):
     return found
 
 
+def onnx_decisions(file):
+    """Return the file's decisions for made-up features of 4 items and 3 places, and the names of those features."""
+    import onnxruntime
+
+    session = onnxruntime.InferenceSession(file)
+    shapes = {"items": (4,), "places": (3,), "pairs": (4, 3), "context": ()}
+    names = sorted(entry.name for entry in session.get_inputs() if entry.name != "legal")
+    rng = np.random.default_rng(0)
+
+    decisions = []
+    for _ in range(8):
+        features = {name: np.asarray(rng.random(shapes[name.partition(".")[0]]), np.float32) for name in names}
+        decision = session.run(["item", "place"], features | {"legal": np.ones(shapes["pairs"], bool)})
+        decisions.append(list(map(int, decision)))
+    return {"decisions": decisions, "features": json.loads(session.get_modelmeta().custom_metadata_map["features"])}
+
+
 # Results
 
 

@@ -1,7 +1,9 @@
 """What this version stores outlives a later one, which these tests feign. What a later one stores is left alone."""
 
 import json
+import pickle
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -10,10 +12,13 @@ import pytest
 import allocenv
 from allocenv.agents import run_code
 from allocenv.agents.config import RunConfig, format_assignments, resolving
+from allocenv.agents.files import formats
 from allocenv.agents.files.checkpoint import read_checkpoint, read_header
+from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.files.runs import find_runs
 from allocenv.agents.training.run_dir import find_checkpoint, read_evaluations, recorded_sessions
 from allocenv.evaluation.files.result_files import read_results
+from allocenv.evaluation.inputs.baselines import pretrained_start
 from allocenv.evaluation.inputs.grouping import load_agent_groups
 from allocenv.problems.registry import REGISTRY
 from allocenv.tools.missions.current import read_current_plan
@@ -96,6 +101,98 @@ def test_a_setting_that_the_user_has_changed_is_still_refused(upgrade):
 
     with pytest.raises(allocenv.UserError, match=r"clip_range=0\.1, and you asked for agent_params\.clip_range=0\.3"):
         train(128, changes={"name": "mine", "agent_params.clip_range": 0.3})
+
+
+def test_a_length_that_the_user_once_chose_is_not_taken_for_a_default(upgrade):
+    def planned_lengths():
+        overrides = {key: value for key, value in SETTINGS.items() if key != "train.total_steps"}
+        allocenv.train("voting", overrides=overrides, progress=False, callback=lambda *_: False)
+        return [RunConfig.of_run(run).train.total_steps for run in find_runs(Path("runs"))]
+
+    train(64)
+    upgrade()
+
+    assert planned_lengths() == [RunConfig.load("voting").train.total_steps]
+
+
+def test_a_setting_that_the_user_no_longer_gives_is_not_taken_for_a_default(upgrade):
+    train(64, changes={"name": "mine", "agent_params.clip_range": 0.1})
+    upgrade()
+
+    with pytest.raises(allocenv.UserError, match=r"trained with agent_params\.clip_range=0\.1"):
+        train(128, changes={"name": "mine"})
+
+
+def test_resuming_by_the_folder_does_not_turn_defaults_into_choices(upgrade):
+    run = train(64)
+    allocenv.train(run, overrides={"train.total_steps": 128}, progress=False)
+
+    upgrade(entropy=0.5)
+
+    assert RunConfig.of_run(train(192)).agent_params.ent_coef != 0.5
+
+
+def test_the_choices_of_an_earlier_run_are_read_from_its_command():
+    session = {"command": "allocenv train vm --set n_pms=4 --set 'train.n_envs=2'", "versions": {"allocenv": "0.16.0"}}
+    settings = {"params.n_pms": 4, "params.max_moves": 2, "train.n_envs": 2, "init": "task_two_stage"}
+
+    manifest = formats.MANIFEST.upgraded({"sessions": [session], "settings": settings}, "run.json")
+
+    assert set(manifest["chosen"]) & {*settings, "train.total_steps"} == {
+        "params.n_pms",
+        "train.n_envs",
+        "train.total_steps",
+    }
+    assert manifest["pretrained_weights"] is None  # that agent has had other weights since 0.17
+
+
+def test_a_run_knows_whether_the_pretrained_agent_still_has_the_weights_that_it_began_with(monkeypatch):
+    overrides = {"train.total_steps": 32, "train.n_envs": 2, "train.n_eval_episodes": 2, "train.figures": False}
+    overrides |= {"agent_params.n_steps": 16, "agent_params.batch_size": 32, **SMALL_PARAMS["voting"]}
+    agent = allocenv.load(allocenv.train("voting", init="voting_two_stage", overrides=overrides, progress=False))
+    assert pretrained_start(agent) == "voting_two_stage"
+
+    monkeypatch.setattr("allocenv.agents.training.run_dir.weights_file", lambda name: Path(__file__))
+    assert pretrained_start(agent) is None
+
+
+def test_a_migration_of_configs_reaches_every_stored_one_exactly_once(upgrade, succeeds, monkeypatch):
+    def add_a_question(config):
+        config.setdefault("params", {})["questions"] = config.get("params", {}).get("questions", 0) + 1
+        return config
+
+    Path("mine.toml").write_text(
+        'problem = "voting"\nagent = "two_stage"\nsearch."train.learning_rate" = { low = 0.001, high = 0.01 }'
+    )
+    options = [word for assignment in format_assignments(SETTINGS) for word in ("--set", assignment)]
+    tune = ["tune", "mine.toml", *options, "--set", "name=mine", "--out", "searches", "--no-progress"]
+    succeeds(*tune, "--trials", 1)
+    run = train(64)
+    succeeds("export", "weights", run, "--name", "mine", "--out", "weights")
+    n_questions = RunConfig.of_run(run).params["questions"] + 1
+    pretrained = model_cards()["voting_two_stage"]["config"]
+
+    upgrade()
+    monkeypatch.setattr(
+        formats, "CONFIG", replace(formats.CONFIG, migrations=[*formats.CONFIG.migrations, add_a_question])
+    )
+
+    configs = [
+        RunConfig.of_run(run),
+        RunConfig.load(run / "config.toml"),
+        allocenv.load("weights/mine.safetensors").config,
+    ]
+    Path("again.toml").write_text(configs[0].to_toml())
+    configs += [RunConfig.load("again.toml"), pickle.loads(pickle.dumps(configs[0]))]
+    assert [config.params["questions"] for config in configs] == [n_questions] * 5
+    assert RunConfig.load(run / "config.toml", {"questions": 9}).params["questions"] == 9
+
+    assert model_cards()["voting_two_stage"]["config"] == add_a_question(pretrained)
+    assert allocenv.load("voting_two_stage").config.params["questions"] == pretrained["params"]["questions"]
+
+    tune = [f"params.questions={n_questions}" if "questions=" in word else word for word in tune]
+    succeeds(*tune, "--trials", 2)
+    assert [RunConfig.of_run(trial).params["questions"] for trial in find_runs(Path("searches"))] == [n_questions] * 2
 
 
 def test_seeds_of_two_versions_share_a_row_and_keep_their_evaluation(upgrade, succeeds):

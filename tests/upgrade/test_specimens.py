@@ -111,6 +111,19 @@ def test_zips_play_as_they_did_and_sb3_learns_on(assert_unchanged):
     assert_unchanged("sb3_zips")
 
 
+def test_onnx_files_decide_as_they_did(assert_unchanged, monkeypatch):
+    monkeypatch.setenv("ORT_DISABLE_TELEMETRY", "1")
+    pytest.importorskip("onnxruntime")
+    assert_unchanged("onnx_files")
+
+
+def test_every_kind_of_specimen_has_a_test():
+    kinds = {kind for version in VERSIONS for kind in entries_of(version)}
+    source = Path(__file__).read_text(encoding="utf-8")
+
+    assert [kind for kind in kinds if f'("{kind}")' not in source] == []
+
+
 def test_evaluations_keep_their_objectives(assert_unchanged):
     assert_unchanged("evaluations")
 
