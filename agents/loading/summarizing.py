@@ -7,8 +7,7 @@ from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.commands import built_in_changes, train_command
 from allocenv.agents.config.toml import format_value
-from allocenv.agents.files import formats
-from allocenv.agents.files.model_cards import OUTSIDE_DATA
+from allocenv.agents.files.model_cards import read_card
 from allocenv.agents.files.runs import CONFIG_FILE
 from allocenv.agents.files.step_unit import DECISIONS
 from allocenv.agents.files.training_summary import TrainingSummary
@@ -30,7 +29,7 @@ def summarize_training(agent: Agent) -> TrainingSummary | None:
 
     config = record.config
     if agent.checkpoint is None:
-        card = formats.MODEL_CARD.read(record.origin.with_suffix(".json"), editable=[OUTSIDE_DATA])
+        card = read_card(record.origin.with_suffix(".json"))
         sessions = [card.get("trained_with", {})]
         decisions = card.get("validation", {}).get(DECISIONS)
     else:

@@ -22,10 +22,10 @@ def lengths_of(config: RunConfig, sessions: Sequence[Mapping[str, Any]]) -> Leng
     earlier_lengths = []
     are_exact = True
     for session, next_session in pairwise(sessions):
-        length = session.get("total_steps")
-        if length is None:  # only another command can have changed it
+        length = session["total_steps"]
+        if length is None:  # it is not known, and only another command can have changed it
             are_exact &= session["command"] == next_session["command"]
-        elif length != next_session.get("total_steps"):
+        elif length != next_session["total_steps"]:
             earlier_lengths.append(length)
             are_exact &= step_of(Path(next_session["resumed_from"])) >= length
 

@@ -1,11 +1,9 @@
 """The methods that an evaluation compares agents with, and how `against` chooses among them."""
 
-import math
-import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeAlias
+from typing import TypeAlias
 
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config import format_assignments
@@ -148,19 +146,15 @@ def pretrained_starts(agent_groups: Mapping[str, Sequence[Agent]]) -> list[str]:
 
 
 def pretrained_start(agent: Agent) -> str | None:
-    """Return the pretrained agent from whose present weights a run was fine-tuned, if any.
-
-    A name can get new weights. A run that an older version of allocenv began has started from their predecessors.
-    """
+    """Return the pretrained agent from whose present weights a run was fine-tuned, if any."""
     record = agent.training_record
-    card = model_cards().get(record.config.init or "") if record else None
-    if record is None or card is None or agent.checkpoint is None or record.origin is None:
+    init = (record.config.init or "") if record else ""
+    if record is None or init not in model_cards() or agent.checkpoint is None or record.origin is None:
         return None
 
-    from allocenv.agents.training.run_dir import session_of  # slow to import
+    from allocenv.agents.training.run_dir import began_with_present_weights  # slow to import
 
-    is_new_enough = _version_of(session_of(record.origin, step=0)) >= _version_of(card["trained_with"])
-    return record.config.init if is_new_enough else None
+    return init if began_with_present_weights(record.origin, init) else None
 
 
 def kind_of(problem: Problem, name: str, solver: SolverSpec) -> str:
@@ -192,12 +186,6 @@ def takes_one_pass(problem: Problem, name: str, solver: SolverSpec) -> bool:
     naive, rules = scale_methods(problem, with_rivals=True)
     is_one_episode = isinstance(solver.solver, PolicySolver) or solver.learned
     return name in (naive, *rules) or (is_one_episode and kinds.agent_of(name) == name)
-
-
-def _version_of(session: Mapping[str, Any]) -> tuple[float, ...]:
-    """Return a key that orders training sessions by their version of allocenv. 0.17.0.dev3 precedes 0.17.0."""
-    version = session.get("versions", {}).get("allocenv") or "0.0.0"
-    return (*map(int, re.findall(r"\d+", version)), math.inf)
 
 
 def _main_baselines(problem: Problem, available: Mapping[str, SolverSpec], rules: Sequence[str]) -> list[str]:

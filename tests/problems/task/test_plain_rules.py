@@ -108,8 +108,9 @@ def test_a_quiet_day_has_far_fewer_slots_than_tasks():
 
 def test_one_remote_task_does_not_give_every_task_a_slot():
     tasks = [{"x": index % 3, "arrival": index, "work": 5} for index in range(300)]
+    remote = {"x": 60, "arrival": 100, "work": 1}
 
-    near, far = (read_instance(write_day([{}] * 10, tasks + more)).slots for more in ([], [{"x": 60, "arrival": 100}]))
+    near, far = (read_instance(write_day([{}] * 10, tasks + more)).slots for more in ([], [remote]))
 
     assert near <= far <= 1.5 * near < 50
 
@@ -354,7 +355,7 @@ def test_of_two_equal_entities_the_nearer_one_goes(problem, method, cost, decay)
 @pytest.mark.parametrize(("problem", "method"), [("task", "greedy"), ("task/members", "greedy")])
 @pytest.mark.parametrize(("cost", "response"), [(0.5, 0), (2, 10)])
 def test_a_nearer_entity_goes_if_it_saves_more_than_it_costs(problem, method, cost, response):
-    write_day([{"x": 10}, {"cost": cost}], [{}], decay=0.99)
+    write_day([{"x": 10}, {"x": 0, "cost": cost}], [{}], decay=0.99)
 
     assert metrics(against=method, problem=problem)["response"] == response
 

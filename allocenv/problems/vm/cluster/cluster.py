@@ -186,6 +186,12 @@ class Cluster:
     tightened: tuple[str, ...] = field(default=(), compare=False)  # rules that are stricter here than in reality
     tightened_vms: frozenset[str] = field(default=frozenset(), compare=False)  # the VMs that those rules confine
 
+    # Only for plans. These are no part of the fingerprint, so that they can change without making a stored run stale.
+    plan_notes: tuple[Note, ...] = field(default=(), compare=False)  # what carrying out a plan takes for granted
+    memory_reserve: float | None = field(default=None, compare=False)  # the fraction of each host's that VMs leave
+    stopped_vms: Mapping[str, tuple[str, ...]] = field(default_factory=dict, compare=False)  # left out; by machine id
+    hostnames: Mapping[str, str] = field(default_factory=dict, compare=False)  # node -> its kubernetes.io/hostname
+
     @property
     def n_pms(self) -> int:
         return len(self.pm_ids)
