@@ -6,16 +6,20 @@ from typing import Any
 
 import numpy as np
 
-from allocenv.core import BoolArray, FloatArray, IntArray, Outcome, State
+from allocenv.core import BoolArray, FloatArray, IntArray, Outcome, Problem, State
 from allocenv.core.arrays import named_arrays
 from allocenv.core.batch import Batch
 from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.problem.view import View
+from allocenv.core.rules.features import gains_of
+from allocenv.core.rules.support import Gains
 from allocenv.core.solving.rollout import EpisodePolicy, Policy, PolicySolver
 from allocenv.core.solving.solver import ORACLE, SolverSpec
 
 ORACLE_GREEDY = f"{ORACLE}greedy"  # the name of `greedy` on a problem that hides anything
 SCRATCH_ROWS = 64  # actions that `greedy` simulates at once, each on its own copy of the episode
+MAX_TRIALS = 1_024  # actions that it simulates for one decision under a user's rules
+N_TESTS = 16  # moves on which it tests the estimated gains before it relies on them
 
 
 def random_legal(rng: np.random.Generator) -> Policy:
@@ -55,11 +59,53 @@ def greedy(batch: Batch) -> IntArray:
     It simulates every legal action on a copy of the episode, which takes seconds per decision for a few hundred items.
     """
     scratch = batch.problem.allocate_state(SCRATCH_ROWS)
-    return np.stack([_best_action(batch, row, scratch) for row in range(batch.n)])
+    actions = [_best_action(batch, row, _legal_actions(batch, row, scratch), scratch) for row in range(batch.n)]
+    return np.stack(actions)
 
 
-def _best_action(batch: Batch, row: int, scratch: State) -> IntArray:
-    actions = _legal_actions(batch, row, scratch)
+def greedy_under_rules(problem: Problem, rng: np.random.Generator) -> Policy:
+    """Return `greedy` for a built-in problem with a user's rules, which may have 100,000 actions in a state.
+
+    It relies on the problem's estimates of the gains if they are exact. Otherwise it simulates the most promising
+    actions and a random sample of the others, as stochastic greedy does (Mirzasoleiman et al., AAAI 2015).
+    """
+    scratch = problem.allocate_state(SCRATCH_ROWS)
+
+    def candidates(batch: Batch, row: int) -> IntArray:
+        promising = np.array([problem.noop_action], np.int32)
+        if gains := gains_of(problem, batch.state, row):
+            moves, are_exact = _promising_moves(batch, row, gains, scratch)
+            promising = np.concatenate([promising, moves])
+            if are_exact:
+                return promising
+
+        actions = _legal_actions(batch, row, scratch)
+        sample = np.sort(rng.permutation(len(actions))[:MAX_TRIALS])
+        return np.concatenate([promising, actions[sample]])
+
+    def policy(batch: Batch) -> IntArray:
+        return np.stack([_best_action(batch, row, candidates(batch, row), scratch) for row in range(batch.n)])
+
+    return policy
+
+
+def _promising_moves(batch: Batch, row: int, gains: Gains, scratch: State) -> tuple[IntArray, bool]:
+    """Return moves from the best to the worst estimate, [n, 2], and whether these are their true rewards."""
+    slots = np.flatnonzero(batch.observe().slot_mask[row, : len(gains.best)] & (gains.best_placement >= 0))
+    if len(slots) == 0:
+        return np.zeros((0, 2), np.int32), False
+
+    ranks = np.unique(np.geomspace(1, len(slots), N_TESTS).round().astype(int)) - 1
+    slots = slots[np.argsort(-gains.best[slots], kind="stable")][ranks]
+    moves = np.column_stack([slots, gains.best_placement[slots]]).astype(np.int32)
+    if not (gains.is_complete and batch.problem.has_own_objective):
+        return moves, False
+
+    rewards, _ = _simulate(batch, row, moves, scratch)
+    return moves, np.allclose(rewards, gains.best[slots], rtol=1e-5, atol=1e-5 * np.abs(gains.best).max())
+
+
+def _best_action(batch: Batch, row: int, actions: IntArray, scratch: State) -> IntArray:
     if len(actions) == 0:
         return np.array(batch.problem.noop_action, np.int32)
 
@@ -90,17 +136,17 @@ def _simulate(batch: Batch, row: int, actions: IntArray, scratch: State) -> tupl
     ends_episode = []
 
     for chunk in _chunks(actions):
-        _copy_row(batch.state, row, scratch)
+        _copy_row(batch.state, row, scratch, len(chunk))
         batch.problem.step(scratch, chunk, outcome, 0, len(chunk))
         rewards.append(outcome.rewards[: len(chunk)].copy())
         ends_episode.append((outcome.terminated | outcome.truncated)[: len(chunk)])
     return np.concatenate(rewards), np.concatenate(ends_episode)
 
 
-def _copy_row(state: State, row: int, scratch: State) -> None:
-    """Make every row of the scratch state a copy of one row of the state."""
+def _copy_row(state: State, row: int, scratch: State, n_rows: int = SCRATCH_ROWS) -> None:
+    """Make the first rows of the scratch state copies of one row of the state."""
     for (_, source), (_, target) in zip(named_arrays(state), named_arrays(scratch), strict=True):
-        target[:] = source[row]
+        target[:n_rows] = source[row]
 
 
 def _chunks(array: IntArray) -> list[IntArray]:

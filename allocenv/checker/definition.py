@@ -42,7 +42,8 @@ def _check_sizes(problem: Problem) -> None:
 def _check_state(problem: Problem) -> None:
     arrays = []
     for n_rows in ROW_COUNTS:
-        for name, array in _arrays_of(problem, problem.allocate_state(n_rows)):
+        state = problem.allocate_state(n_rows)
+        for name, array in _arrays_of(problem, state.built_in if problem.has_rule_hooks else state):
             if array.shape[:1] != (n_rows,):
                 seen = f"`{name}` has the shape {array.shape} for n_rows={n_rows}"
                 raise fault(problem, "allocate_state", seen, "Give every array `n_rows` as its first axis")

@@ -132,7 +132,7 @@ class Play:
 
     def _reset_in_batch(self, row: int, instance: Instance, episode: CheckedEpisode, is_reused: bool) -> None:
         """Reset a row, and note the arrays in which it keeps old values. These may be harmless padding."""
-        before = {name: array[row].copy() for name, array in self._batch.arrays.items()}
+        before = {name: array[row, ...].copy() for name, array in self._batch.arrays.items()}
         self._batch.reset_row(row, instance)
 
         self._stale_arrays[row] = self._batch.differences(row, episode.rows)

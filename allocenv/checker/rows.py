@@ -117,6 +117,7 @@ class Rows:
     def graph(self) -> Graph:
         """Return the graph of all rows, in play or not, without any extra features."""
         graph = self._graph_builder.build(lambda out: self._call("write_graph", out, self.n_rows), self.n_rows)
+        graph = self.problem._graph_under_rules(self.state, graph)
         check_tables(self.problem, graph)
         return graph
 

@@ -16,6 +16,7 @@ from allocenv.core.graph.graph import Graph, GraphSchema
 from allocenv.core.observation import Observation
 from allocenv.core.problem.base import Outcome, Problem
 from allocenv.core.problem.graph_variants import own_schema, with_extra_features
+from allocenv.core.rules.ruling import RuledState, export_rulings, import_rulings
 from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray, State
 from allocenv.utils.errors import UserError
 
@@ -251,10 +252,11 @@ class Batch(Generic[ProblemT]):
             return derive_graph(self._schema, obs, pairs, problem.sizes.variants)
 
         graph = self._graph_builder.build(lambda out: problem.write_graph(self.state, out, self.n), self.n)
+        graph = problem._graph_under_rules(self.state, graph)
 
         if type(problem).shapes_reward:  # the bounds hold only for the problem's own rewards
             graph.return_bounds.fill(np.inf)
-        return with_extra_features(problem, graph, self.observe()) if problem.adds_features else graph
+        return with_extra_features(problem, graph, self.observe(), self.state) if problem.adds_features else graph
 
     @cached_property
     def _schema(self) -> GraphSchema:
@@ -286,8 +288,12 @@ class Batch(Generic[ProblemT]):
         Args:
             copy: if False, the arrays are the batch's own, which its next step changes.
         """
-        arrays = copy_arrays(self.state) if copy else dict(named_arrays(self.state))
-        return {"state": arrays, "rngs": [rng.bit_generator.state for rng in self.rngs]}
+        state, saved = self.state, {}
+        if isinstance(state, RuledState):
+            state, saved = state.built_in, {"rulings": export_rulings(state)}
+
+        arrays = copy_arrays(state) if copy else dict(named_arrays(state))
+        return {"state": arrays, "rngs": [rng.bit_generator.state for rng in self.rngs], **saved}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
         """Resume exactly where `state_dict` was taken.
@@ -295,7 +301,12 @@ class Batch(Generic[ProblemT]):
         Args:
             saved: what `state_dict` has returned, for the same problem and number of rows.
         """
-        load_arrays(self.state, saved["state"])
+        state = self.state
+        if isinstance(state, RuledState):
+            import_rulings(state, saved["rulings"])
+            state = state.built_in
+
+        load_arrays(state, saved["state"])
         for rng, rng_state in zip(self.rngs, saved["rngs"], strict=True):
             rng.bit_generator.state = rng_state
 

@@ -36,7 +36,10 @@ def scale_methods(problem: Problem, with_rivals: bool | None = None) -> tuple[st
 
 
 def has_default_params(problem: Problem) -> bool:
-    """Return whether a problem has its default parameters, apart from those that only change how agents act in it."""
+    """Return whether a problem has its built-in rules and default parameters, apart from those of its interface."""
+    if problem.changes_rules:
+        return False
+
     problem_class: Any = spec_of(problem).problem
     default = problem_class(**{name: getattr(problem, name) for name in problem_class.interface_params})
 

@@ -1,7 +1,7 @@
 """Variants: subclasses of a built-in problem with another reward, other features or other defaults.
 
 The built-in problem is the variant's control. Both have the same dynamics and objective, so the baselines play on the
-control, and each agent on the class that it was trained on.
+control, and each agent on the class that it was trained on. A subclass with rules of its own is a control itself.
 """
 
 from collections.abc import Mapping
@@ -9,7 +9,9 @@ from dataclasses import MISSING, Field, fields
 from typing import Any
 
 from allocenv.core import Problem
+from allocenv.core.rules.problem import ProblemWithRules
 from allocenv.problems.registry import PROBLEMS, built_in, is_user_defined, spec_of
+from allocenv.utils.code.imports import import_path
 from allocenv.utils.errors import UserError
 
 
@@ -19,8 +21,10 @@ def control_class(problem_class: type[Problem]) -> type[Problem]:
 
 
 def control_name(name: str) -> str:
-    """Return the name of a variant's built-in control, such as `vm`; for any other problem, its own name."""
+    """Return the name of a variant's control, such as `vm`; for any other problem, its own name."""
     control = control_class(PROBLEMS.find(name))
+    if control.has_rule_hooks and control is not PROBLEMS[name]:
+        return import_path(control)
     return name if is_user_defined(control) else built_in(control) or name
 
 
@@ -68,6 +72,15 @@ def changed_defaults(problem_class: type[Problem]) -> dict[str, Any]:
         for field in _fields_of(problem_class).values()
         if field is not inherited.get(field.name, field)
     }
+
+
+def training_params(problem_class: type[Problem], inherited: Mapping[str, Any]) -> dict[str, Any]:
+    """Return those [train_params] of a built-in config that hold for a subclass. Its own defaults come first."""
+    dropped = set(changed_defaults(problem_class))
+    support = problem_class.rule_support if issubclass(problem_class, ProblemWithRules) else None
+    if support and not support.suits_training(problem_class, inherited.get("source")):
+        dropped.add("source")
+    return {name: value for name, value in inherited.items() if name not in dropped}
 
 
 def _fields_of(problem_class: Any) -> dict[str, Field[Any]]:

@@ -10,7 +10,7 @@ from allocenv.core.graph.derived import derived_schema
 from allocenv.core.graph.graph import Graph, GraphSchema, rows_of
 from allocenv.core.observation import FeatureNames, Observation
 from allocenv.core.problem.base import Problem
-from allocenv.core.types import FloatArray, IntArray
+from allocenv.core.types import FloatArray, IntArray, State
 from allocenv.utils.errors import UserError
 
 #: A graph repeats what these methods show, and would not follow a subclass's change to them.
@@ -41,7 +41,7 @@ def why_no_graph(problem: Problem) -> str:
     name = type(problem).__name__
     if problem.graph_schema is None:
         return f"{name} has no graph {problem.no_graph_condition}" if problem.no_graph_condition else ""
-    if problem.extra_feature_names.placements:
+    if problem.extra_feature_names.placements and _has_own_placement_features(problem):
         return f"a graph has no place for {name}.extra_placement_features"
 
     author = next(parent for parent in type(problem).__mro__ if "write_graph" in vars(parent))
@@ -49,6 +49,11 @@ def why_no_graph(problem: Problem) -> str:
         if unwrap(getattr(type(problem), method)) is not unwrap(getattr(author, method)):
             return f"{name} changes `{method}` and not `write_graph`, so its graph would ignore the change"
     return ""
+
+
+def _has_own_placement_features(problem: Problem) -> bool:
+    """Return whether the user adds any. Those that come from a user's rules have their place on the choices."""
+    return type(problem).extra_placement_features is not Problem.extra_placement_features
 
 
 def why_features_are_lost(problem: Problem, graph: Graph) -> str:
@@ -68,10 +73,11 @@ def observed_schema(problem: Problem) -> GraphSchema:
 
     extra = problem.extra_feature_names
     nodes = {name: (*features, *extra.slots, *extra.bins) for name, features in schema.nodes.items()}
+    nodes[schema.choices] += extra.placements
     return replace(schema, nodes=nodes, context=(*schema.context, *extra.context))
 
 
-def with_extra_features(problem: Problem, graph: Graph, obs: Observation) -> Graph:
+def with_extra_features(problem: Problem, graph: Graph, obs: Observation, state: State) -> Graph:
     """Return the graph with the extra features, which are the last columns of the same episodes' observation."""
     extra = problem.extra_feature_names
 
@@ -80,7 +86,10 @@ def with_extra_features(problem: Problem, graph: Graph, obs: Observation) -> Gra
         rows = rows_of(table)
         of_slots = _gather(_last_columns(obs.slots, len(extra.slots)), rows, table.slots)
         of_bins = _gather(_last_columns(obs.bins, len(extra.bins)), rows, table.bins)
-        nodes[name] = table._replace(features=np.hstack([table.features, of_slots, of_bins]))
+        columns = [table.features, of_slots, of_bins]
+        if extra.placements and name == graph.schema.choices:
+            columns.append(problem._option_features(state, graph))
+        nodes[name] = table._replace(features=np.hstack(columns))
 
     context = np.hstack([graph.context, _last_columns(obs.context, len(extra.context))])
     return replace(graph, schema=observed_schema(problem), context=context, nodes=nodes)

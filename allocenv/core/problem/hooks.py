@@ -221,7 +221,7 @@ def _call_hook(problem: Any, key: str, obs: Mapping[str, Array], state: EpisodeS
     if not isinstance(features, Mapping):
         method = f"{type(problem).__name__}.{FEATURE_HOOKS[key]}"
         raise UserError(f"{method}: expected it to return a dictionary by name, got {type(features).__name__}.")
-    return features
+    return {**problem._rule_features(key, obs, state), **features}
 
 
 # Helpers

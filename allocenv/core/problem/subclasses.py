@@ -13,11 +13,15 @@ from allocenv.utils.display.spelling import closest_name
 from allocenv.utils.errors import UserError
 
 HOOKS = (REWARD_HOOK, *FEATURE_HOOKS.values())
+RULE_HOOKS = ("forbidden", "added_cost", "own_objective", "own_metrics", "own_data")
+OBJECTIVE_NAMES = ("minimises", "maximises")
 OBSERVING_MEMBERS = ("observe", "placement_features", "sizes", "feature_names", "graph_schema", "write_graph")
 MISSPELLING_SIMILARITY = 0.85
 
 # Baselines depend on none of these, so a variant stays comparable with its control.
 _OPEN_MEMBERS = {*HOOKS, *OBSERVING_MEMBERS, "render_text", "render_figure", "shapes_reward", "adds_features"}
+# These are set when a class with a hook for rules is defined.
+_RULE_FLAGS = {"has_rule_hooks", "has_constraint", "has_own_objective", "changes_objective", "changes_rules"}
 
 _REWARD_ADVICE = f"To change the reward, define `{REWARD_HOOK}`"
 _SOURCE_ADVICE = "Pass your instances as the parameter `source`: a list, a function of `rng`, or files"
@@ -26,11 +30,29 @@ _ADVICE = {
     **dict.fromkeys(("cost", "step", "reward"), _REWARD_ADVICE),
     **dict.fromkeys(("sample_instance", "validation_instances", "instance_set", "source"), _SOURCE_ADVICE),
 }
+_RULE_ADVICE = {
+    **dict.fromkeys(
+        ("cost", "objective", *OBJECTIVE_NAMES), "For another objective, define `added_cost` or `own_objective`"
+    ),
+    "placement_mask": "To add a constraint, define `forbidden`",
+    "metrics": "To add metrics, define `own_metrics`",
+}
 
 
 def changes_observation(variant: type[Problem], control: type[Problem]) -> bool:
     """Return whether agents observe a variant differently from its control."""
-    return any(getattr(variant, name) is not getattr(control, name) for name in OBSERVING_MEMBERS)
+    return any(overrides(variant, control, name) for name in OBSERVING_MEMBERS)
+
+
+def changes_only_interface(variant: Any, control: Any) -> bool:
+    """Return whether a subclass of a problem with a user's rules leaves these rules as they are.
+
+    Any other new value of an attribute may change them, since the hooks can read it.
+    """
+    own_classes = [cls for cls in variant.__mro__ if cls not in control.__mro__]
+    names = {name for cls in own_classes for name in vars(cls) if not name.startswith(("__", "_abc_"))}
+    names -= _OPEN_MEMBERS | _RULE_FLAGS | {field.name for field in fields(control)}
+    return not any(hasattr(control, name) and overrides(variant, control, name) for name in names)
 
 
 def validate_fields(problem_class: Any) -> None:
@@ -73,31 +95,43 @@ def validate_variant(variant: Any, control: Any) -> list[str]:
     parameters = [field.name for field in fields(control)]
     own_parameters = [field.name for field in fields(variant)]
 
+    takes_rules = hasattr(control, "rule_support")
+    open_members = {*_OPEN_MEMBERS, *parameters}
+    if variant.has_rule_hooks:
+        open_members |= {*RULE_HOOKS, *_RULE_FLAGS, "scratch_fields"}
+    if variant.changes_objective:
+        open_members |= {*OBJECTIVE_NAMES}
+    advice = _ADVICE | _RULE_ADVICE if takes_rules else _ADVICE
+    hooks = (*HOOKS, *RULE_HOOKS) if takes_rules else HOOKS
+
     notes = []
     for name, member in members.items():
-        if name.startswith(("__", "_abc_")) or name in _OPEN_MEMBERS or name in parameters:
+        if name.startswith(("__", "_abc_")) or name in open_members:
             continue
 
         subject = f"{variant.__name__}.{name}"
         if hasattr(control, name):
             if overrides(variant, control, name):
                 reason = f"the rewards, baselines or instance sets of {control.__name__} would not follow it"
-                raise UserError(f"{subject}: {reason}. {_ADVICE.get(name, _GENERAL_ADVICE)}.")
+                raise UserError(f"{subject}: {reason}. {advice.get(name, _GENERAL_ADVICE)}.")
         elif name.startswith("_") or name in used_names:
             continue
         elif _function_of(member) is not None and name not in own_parameters:
-            if name in _ADVICE:
-                raise UserError(f"{subject}: nothing calls this method. {_ADVICE[name]}.")
-            notes.append(f"{subject}: nothing calls this method. A variant may define {', '.join(HOOKS)}.")
+            if name in advice:
+                raise UserError(f"{subject}: nothing calls this method. {advice[name]}.")
+            if meant := closest_name(name, RULE_HOOKS, MISSPELLING_SIMILARITY):
+                hint = f" (did you mean `{meant}`?)" if takes_rules else f", since {control.__name__} has fixed rules"
+                raise UserError(f"{subject}: nothing calls this method{hint}.")
+            notes.append(f"{subject}: nothing calls this method. A variant may define {', '.join(hooks)}.")
         elif meant := closest_name(name, parameters, MISSPELLING_SIMILARITY):
             raise UserError(f"{subject}: nothing reads it (did you mean `{meant}`?).")
     return notes
 
 
 def overrides(subclass: type, base: type, name: str) -> bool:
-    """Return whether a subclass has a member of its own. The wrappers of `hooks.py` do not count."""
-    member = inspect.getattr_static(subclass, name)
-    return getattr(member, "__wrapped__", member) is not inspect.getattr_static(base, name)
+    """Return whether a subclass has a member of its own. The wrappers that apply hooks do not count."""
+    member, base_member = (inspect.unwrap(inspect.getattr_static(cls, name)) for cls in (subclass, base))
+    return member is not base_member
 
 
 def _function_of(member: Any) -> Any:

@@ -16,10 +16,14 @@ class EpisodeState(Mapping[str, Array]):
 
     Every built-in problem has those of a `ResourceState`, such as `alloc.used`. Others may hold the hidden future.
     The next step overwrites them.
+
+    Attributes:
+        origin: the state of the whole batch, and the episode's row in it.
     """
 
     def __init__(self, state: State, row: int) -> None:
-        self._state = state
+        self.origin = state, row
+        self._state = getattr(state, "built_in", state)  # without what a user's rules add
         self._row = row
 
     def __getitem__(self, name: str) -> Array:

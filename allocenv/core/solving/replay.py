@@ -73,7 +73,7 @@ def _replay_in_batch(problem: Problem, instance: Instance, actions: IntArray) ->
         else:
             refused = "the plan ends before the episode does" if len(actions) else NO_PLAN
 
-    metrics = problem.metrics(batch.state, 0)
+    metrics = problem.reported_metrics(batch.state, 0)
     return Replay(costs, rewards, illegal, metrics, refused, cut_off=truncated and not complete, state=batch.state)
 
 
@@ -88,7 +88,7 @@ def _replay_plainly(problem: EpisodeProblem, instance: Instance, actions: IntArr
     if not episode.is_valid:
         return None
     state = episode.batch_state()
-    return Replay.of_valid_plan(episode.costs, episode.rewards, problem.metrics(state, 0), state)
+    return Replay.of_valid_plan(episode.costs, episode.rewards, problem.reported_metrics(state, 0), state)
 
 
 def best_solution(

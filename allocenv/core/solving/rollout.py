@@ -161,6 +161,8 @@ def episode_player(
 
     if steps is not None or not (isinstance(problem, PlaysCompiled) and problem.can_play_compiled):
         return None
+    if problem.has_rule_hooks:  # kernels call none of them
+        return None
     if problem.min_stop_probability > 0.0:  # a compiled network takes the highest score
         return None
 
@@ -188,7 +190,8 @@ def _play_alone(
 
     state = episode.batch_state()
     actions = np.array(episode.actions, np.int32).reshape(-1, 2)
-    result = PlayedEpisode(actions, episode.rewards, problem.metrics(state, 0), episode.costs[-1], episode.is_valid)
+    metrics = problem.reported_metrics(state, 0)
+    result = PlayedEpisode(actions, episode.rewards, metrics, episode.costs[-1], episode.is_valid)
     return _with_played(result, episode.costs[0], state)
 
 
@@ -225,7 +228,7 @@ def _play_batch(
             episode = PlayedEpisode(
                 actions=np.array([actions[index] for actions in action_history], np.int32).reshape(-1, 2),
                 rewards=np.array([rewards[index] for rewards in reward_history], np.float32),
-                metrics=problem.metrics(batch.state, row),
+                metrics=problem.reported_metrics(batch.state, row),
                 cost=float(problem.cost(batch.state, row)),
                 valid=bool(all_legal[index] and complete[index]),
             )

@@ -24,6 +24,7 @@ from allocenv.jit import interpreted, kernel
 
 MIN_GROUP = 2  # a single rollout has nothing to be compared with
 GRPO_GROUP = 8  # the usual group size, in which budgets are measured
+OBJECTIVE_ROLLOUTS = 100  # the objective is the value of this many mean rollouts
 
 #: DAPO (arXiv 2503.14476) samples groups of 16, discards those without a gradient, and samples more. Discarded groups
 #: cost rollouts and teach nothing anyway, so for a given budget it is a rule of equal groups.

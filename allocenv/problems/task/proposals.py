@@ -11,7 +11,7 @@ from typing import Annotated, NamedTuple
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Outcome
 from allocenv.core.arrays import allocate_arrays
-from allocenv.jit import by_address, kernel
+from allocenv.jit import by_address, inlined, kernel
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.model import advance, commit, value_at
 from allocenv.problems.task.params import Params
@@ -66,12 +66,54 @@ def propose(
             prices = plain_prices(params, state, row, task_bin)
         is_proposed = is_undecided and prepare_team(params, state, lp, scratch, row, task_bin, prices)
         any_proposed = any_proposed or is_proposed
-
-        scratch.is_decided[row, task_bin] = not is_proposed
-        proposals.is_legal[row, task_bin] = is_proposed
-        for i in range(N_FEATURES):
-            proposals.features[row, task_bin, i] = scratch.features[row, i] if is_proposed else 0.0
+        _record(scratch, proposals, row, task_bin, is_proposed)
     return any_proposed
+
+
+@kernel
+def propose_without(
+    params: Params,
+    state: State,
+    lp: Workspace,
+    scratch: Scratch,
+    proposals: Proposals,
+    coefficients: Array,
+    row: int,
+    forbidden: BoolArray,
+    is_free: BoolArray,
+) -> None:
+    """Build each proposed team anew that has a forbidden member, [M, T]. A mask alone would leave its task unserved.
+
+    `is_free` is a copy of the row of `Scratch.is_free`.
+    """
+    n_entities, n_bins = forbidden.shape
+    prices = round_prices(params, state, scratch, coefficients, row)
+
+    for task_bin in range(n_bins):
+        is_affected = False
+        for entity in range(n_entities):
+            is_affected |= forbidden[entity, task_bin] and scratch.team[row, task_bin, entity]
+        if not (is_affected and proposals.is_legal[row, task_bin]):
+            continue
+
+        for entity in range(n_entities):
+            scratch.is_free[row, entity] = is_free[entity] and not forbidden[entity, task_bin]
+        if params.is_plain:
+            prices = plain_prices(params, state, row, task_bin)
+        scratch.is_built[row, task_bin] = False
+        _record(scratch, proposals, row, task_bin, prepare_team(params, state, lp, scratch, row, task_bin, prices))
+
+        for entity in range(n_entities):
+            scratch.is_free[row, entity] = is_free[entity]
+
+
+@inlined
+def _record(scratch: Scratch, proposals: Proposals, row: int, task_bin: int, is_proposed: bool) -> None:
+    """Propose the team that has just been prepared, or none for the rest of the round."""
+    scratch.is_decided[row, task_bin] = not is_proposed
+    proposals.is_legal[row, task_bin] = is_proposed
+    for i in range(N_FEATURES):
+        proposals.features[row, task_bin, i] = scratch.features[row, i] if is_proposed else 0.0
 
 
 @kernel

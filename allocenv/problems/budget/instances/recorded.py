@@ -44,6 +44,7 @@ class SimulatedLog(NamedTuple):
     logged_mixed: float  # the share of its groups that have both outcomes
     simulated_mixed: float  # the expected share, if the same groups were sampled from the pool
     notes: tuple[Note, ...]  # those of its reader
+    ids: tuple[str, ...]  # of the pool's prompts
 
 
 def load_pools(source: str | os.PathLike[str], columns: str | None = None) -> dict[str, Pool]:
@@ -79,7 +80,7 @@ def _simulate_log(version: FileVersion, columns: str | None) -> SimulatedLog:
     prompts = _outcomes_by_prompt(history)
     pool = Pool(draw_rates(prompts, source, history.identities), _lengths(history), source, _keys_of_log(history))
     passes = float(history.rollouts.sum()) / (GRPO_GROUP * pool.n_prompts)
-    return SimulatedLog(pool, passes, *mixed_shares(prompts, pool.rates), history.notes)
+    return SimulatedLog(pool, passes, *mixed_shares(prompts, pool.rates), history.notes, tuple(history.ids))
 
 
 def _pool_of_published_run(history: "RolloutHistory") -> Pool:

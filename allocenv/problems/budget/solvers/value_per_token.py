@@ -55,7 +55,8 @@ class ValuePerToken(NamedTuple):
         slots = np.where(obs.slot_mask, self.score_slots(obs.slots), -np.inf).argmax(axis=1).astype(np.int32)
 
         chosen = obs.slots[np.arange(batch.n), slots]
-        placements = self.score_placements(chosen, batch.placement_features(slots)).argmax(axis=1)
+        scores = self.score_placements(chosen, batch.placement_features(slots))
+        placements = np.where(batch.placement_mask(slots), scores, -np.inf).argmax(axis=1)
         return np.stack([slots, placements], axis=1).astype(np.int32)
 
 

@@ -1,0 +1,77 @@
+"""What a user's own rules see of a training, and how they bind its groups. See `core/rules/`."""
+
+from typing import Annotated, Any, NamedTuple
+
+import numpy as np
+
+from allocenv.core import Array, BoolArray, IntArray, LongArray
+from allocenv.core.resource_state import UNPLACED
+from allocenv.core.rules.support import EpisodeData, RuleSupport
+from allocenv.problems.budget.instances.pool import Instance
+from allocenv.problems.budget.model import UPDATE, VALUE, State
+from allocenv.problems.budget.reward import MIN_GROUP, OBJECTIVE_ROLLOUTS
+
+
+class PoolFacts(NamedTuple):
+    """A pool of P prompts, of which S are on offer, and V sizes of groups."""
+
+    prompt_names: Annotated[Array, "[P] the ids of the prompts in the log that is the `source`, or else their keys"]
+    source_of: Annotated[IntArray, "[P] the number of each prompt's data set"]
+    n_groups: Annotated[IntArray, "[P] the groups that it has got, including any of this update"]
+    n_mixed: Annotated[IntArray, "[P] those with both outcomes, in the updates that are finished"]
+    offered: Annotated[LongArray, "[S] the prompts that are on offer in this update"]
+    sizes: Annotated[LongArray, "[V] the rollouts of each size of group"]
+    budget: Annotated[int, "the tokens of the whole training, in mean rollouts"]
+    progress: Annotated[float, "the share of the updates that are finished"]
+    value: Annotated[float, "the total value of the groups of these updates"]
+
+
+class PoolRules(RuleSupport):
+    """The items are the offered prompts, and the places are the sizes of a group."""
+
+    facts_class = PoolFacts
+    axes = ("offered prompts", "sizes")
+
+    def start_data(self, problem: Any, instance: Instance) -> EpisodeData:
+        names = [problem.prompt_ids.get(key, str(key)) for key in instance.pool.keys.tolist()]
+        return {"_prompt_names": np.array(names, np.str_), "_value": np.zeros(())}
+
+    def next_data(self, state: State, row: int, data: EpisodeData) -> EpisodeData:
+        """Take over the value once an update has ended. Before that, it would reveal the update's outcomes."""
+        if state.alloc.n_held[row, UPDATE] > 0:
+            return data
+        return {**data, "_value": np.array(state.totals[row, VALUE])}
+
+    def read(self, problem: Any, state: State, row: int, data: EpisodeData) -> PoolFacts:
+        n_prompts, n_offered = state.n_prompts.item(row), state.alloc.n_items.item(row)
+        offered = state.offered[row, :n_offered].copy()
+        n_groups = state.beliefs.n_visits[row, :n_prompts].copy()
+        n_groups[offered] += state.alloc.bin_of[row, :n_offered] != UNPLACED
+
+        return PoolFacts(
+            prompt_names=data["_prompt_names"],
+            source_of=state.beliefs.source[row, :n_prompts].copy(),
+            n_groups=n_groups,
+            n_mixed=state.beliefs.n_mixed[row, :n_prompts].copy(),
+            offered=offered,
+            sizes=MIN_GROUP + np.arange(state.alloc.demand.shape[2]),
+            budget=state.n_updates.item(row) * n_offered,
+            progress=state.update.item(row) / state.n_updates.item(row),
+            value=float(data["_value"]),
+        )
+
+    def shape(self, facts: PoolFacts) -> tuple[int, int]:
+        return len(facts.offered), len(facts.sizes)
+
+    def identity(self, instance: Instance) -> object:
+        return instance.pool.keys, int(instance.seed)
+
+    def reward_unit(self, problem: Any, state: State, row: int) -> float:
+        return OBJECTIVE_ROLLOUTS / float(state.n_updates[row] * state.alloc.n_items[row])
+
+    def obedient_solvers(self, problem: Any) -> tuple[str, ...]:
+        return ("value_per_token",)
+
+    def forbidden_placements(self, problem: Any, pairs: BoolArray, slot: int) -> BoolArray:
+        forbidden: BoolArray = pairs[slot] if slot < len(pairs) else np.zeros(pairs.shape[1], np.bool_)
+        return forbidden
