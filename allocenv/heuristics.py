@@ -63,7 +63,7 @@ def greedy(batch: Batch) -> IntArray:
     return np.stack(actions)
 
 
-def greedy_under_rules(problem: Problem, rng: np.random.Generator) -> Policy:
+def _greedy_under_rules(problem: Problem, rng: np.random.Generator) -> Policy:
     """Return `greedy` for a built-in problem with a user's rules, which may have 100,000 actions in a state.
 
     It relies on the problem's estimates of the gains if they are exact. Otherwise it simulates the most promising
@@ -173,6 +173,7 @@ def _as_solver(name: str) -> SolverSpec:
 
 
 GENERAL_SOLVERS = {name: _as_solver(name) for name in HEURISTICS}
+GREEDY_UNDER_RULES = PolicySolver(_greedy_under_rules, "greedy")
 
 #: For `allocenv list`.
 GENERAL_DESCRIPTIONS = {

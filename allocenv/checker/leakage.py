@@ -37,7 +37,7 @@ from allocenv.core.solving.rollout import rollout
 from allocenv.core.solving.room import with_room_for
 from allocenv.core.solving.solver import ORACLE, Solution, Solver, SolverOptions, stop_after
 from allocenv.heuristics import GENERAL_SOLVERS, random_legal
-from allocenv.problems.registry import built_in, is_user_defined, solvers_of, spec_of
+from allocenv.problems.registry import built_in, has_built_in_solvers, is_user_defined, solvers_of, spec_of
 from allocenv.problems.score_scale import scale_methods
 from allocenv.problems.variants import control_of
 
@@ -98,7 +98,7 @@ def leakage_warnings(
 def own_rule_warnings(problem: Problem, instances: Sequence[Instance]) -> dict[str, str]:
     """Return the `leakage_warnings` of those methods of a user that could set the scale of the score."""
     problem = control_of(problem)
-    if not is_user_defined(type(problem)):
+    if has_built_in_solvers(type(problem)):
         return {}
 
     naive, rule_names = scale_methods(problem)

@@ -10,7 +10,10 @@ from gymnasium import spaces
 from allocenv.core import Problem
 from allocenv.core.graph.graph import GraphSchema
 from allocenv.core.problem.graph_variants import column_names, observed_schema, why_no_graph
+from allocenv.core.problem.subclasses import RULE_HOOKS
 from allocenv.core.reporting.score import ObjectiveLabel
+from allocenv.core.rules.facts import describe_facts
+from allocenv.core.rules.problem import ProblemWithRules
 from allocenv.problems.registry import PROBLEMS, REGISTRY
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.spaces import action_space, n_choices, two_step_space
@@ -76,6 +79,7 @@ def environment_page(name: str, picture: str | None = None) -> str:
         _capitalize(sections["End"]),
         "## Arguments",
         _argument_list(problem_class, sections["Args"]),
+        *rule_section(problem),
         "## Source",
         _capitalize(sections["Source"]),
     ]
@@ -87,6 +91,21 @@ def feature_lists(problem: Problem) -> list[str]:
     sections = [_feature_list(key, names) for key, names in column_names(problem)._asdict().items()]
     writes_graph = problem.graph_schema is not None and not why_no_graph(problem)
     return sections + _graph_sections(observed_schema(problem)) if writes_graph else sections
+
+
+def rule_section(problem: Problem) -> list[str]:
+    """Return the Markdown section on what the hooks for a user's rules see; none if the problem has no such hooks."""
+    if not isinstance(problem, ProblemWithRules):
+        return []
+
+    support = problem.rule_support
+    return [
+        "## Rules of your own",
+        f"A subclass may define {', '.join(f'`{hook}`' for hook in RULE_HOOKS)}.\n"
+        f"`forbidden` returns [{', '.join(support.axes)}]. All of them get the following as `s`.",
+        str(getdoc(support.facts_class)),
+        "\n".join(f"- `s.{name}`: {meaning}" for name, meaning in describe_facts(support.facts_class).items()),
+    ]
 
 
 def split_sections(docstring: str) -> tuple[str, dict[str, str]]:

@@ -24,7 +24,7 @@ from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.files.runs import CONFIG_FILE, is_run
 from allocenv.agents.registry import AGENTS
 from allocenv.agents.solvers.pretrained import pretrained_solvers
-from allocenv.cli.environment_page import environment_page, feature_lists
+from allocenv.cli.environment_page import environment_page, feature_lists, rule_section
 from allocenv.core import Problem
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.problems.descriptions import baseline_descriptions
@@ -117,7 +117,7 @@ def _page(name: str) -> str:
         sections = [environment_page(name).rstrip()]
     else:
         sections = [f"# {name}", str(getdoc(problem_class)), _parameter_list(problem_class)]
-        sections += feature_lists(problem_class())
+        sections += [*feature_lists(problem_class()), *rule_section(problem_class())]
 
     for env_name, params in _forms(name).items():
         sections += [f"# allocenv/{env_name}", *feature_lists(problem_class(**params))]

@@ -6,7 +6,7 @@ from inspect import getdoc
 from allocenv.core import Problem
 from allocenv.core.solving.resampling import RESAMPLING
 from allocenv.core.solving.rollout import PolicySolver
-from allocenv.heuristics import GENERAL_DESCRIPTIONS, GENERAL_SOLVERS
+from allocenv.heuristics import GENERAL_DESCRIPTIONS, GENERAL_SOLVERS, GREEDY_UNDER_RULES, MAX_TRIALS
 from allocenv.problems.registry import REGISTRY, built_in, solvers_of, spec_of
 
 
@@ -48,6 +48,8 @@ def baseline_descriptions(problem: Problem) -> dict[str, str]:
 
 def _describe_solver(solver: object) -> str:
     """Return what a solver does. A problem may offer a general one under a name of its own."""
+    if solver is GREEDY_UNDER_RULES:
+        return f"takes the move that gains most, or the best of {MAX_TRIALS:,} random ones if it has to try each"
     for name, general in GENERAL_SOLVERS.items():
         if solver is general.solver:
             return GENERAL_DESCRIPTIONS[name]

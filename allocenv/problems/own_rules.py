@@ -23,7 +23,7 @@ from allocenv.core.rules.wrappers import BUILT_IN_OBJECTIVE, is_forbidden
 from allocenv.core.solving.rollout import MakePolicy, Policy, PolicySolver, SimulatedPolicy
 from allocenv.core.solving.solver import BatchSolver, Solution, Solver, SolverOptions, SolverSpec
 from allocenv.core.spec import ProblemSpec
-from allocenv.heuristics import GENERAL_SOLVERS, greedy_under_rules
+from allocenv.heuristics import GENERAL_SOLVERS, GREEDY_UNDER_RULES
 from allocenv.utils.notes import Note, Weight
 
 RANDOM = "random"
@@ -85,10 +85,8 @@ def _obedient_solvers(base: ProblemSpec, problem: Any) -> dict[str, SolverSpec]:
     solvers = {name: spec for name, spec in kept.items() if not _is_simulated(spec.solver, problem)}
     solvers |= _stepwise_solvers(base, problem)
     if problem.fully_observable and (problem.changes_objective or not solvers):  # else a trial would show the future
-        solvers[GREEDY] = SolverSpec(PolicySolver(greedy_under_rules, GREEDY), "none")
+        solvers[GREEDY] = SolverSpec(GREEDY_UNDER_RULES, "none")
 
-    if problem.shapes_reward:
-        solvers = {name: spec._replace(solver=partial(_unshaped, spec.solver)) for name, spec in solvers.items()}
     return {name: spec._replace(role="none") for name, spec in ({RANDOM: GENERAL_SOLVERS[RANDOM]} | solvers).items()}
 
 
@@ -130,10 +128,6 @@ def _waiting_if_forbidden(make_policy: MakePolicy, problem: Any, rng: np.random.
         return actions
 
     return choose
-
-
-def _unshaped(solver: Solver, problem: Any, instance: Instance, options: SolverOptions) -> Solution:
-    return solver(problem.without_shaping(), instance, options)
 
 
 # The methods under the built-in rules. They solve the built-in problem, and a replay gives the user's metrics.

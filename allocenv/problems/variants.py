@@ -30,7 +30,8 @@ def control_name(name: str) -> str:
 
 def control_of(problem: Problem) -> Problem:
     """Return the problem's control, with the same parameters."""
-    return as_variant(problem, control_class(type(problem)), {})
+    control = as_variant(problem, control_class(type(problem)), {})
+    return control.without_shaping() if control.has_rule_hooks else control  # one class may define both
 
 
 def as_variant(problem: Problem, variant: type[Problem], params: Mapping[str, Any]) -> Problem:

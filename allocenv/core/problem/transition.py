@@ -23,7 +23,7 @@ class EpisodeState(Mapping[str, Array]):
 
     def __init__(self, state: State, row: int) -> None:
         self.origin = state, row
-        self._state = getattr(state, "built_in", state)  # without what a user's rules add
+        self._state: State = getattr(state, "built_in", state)  # without what a user's rules add
         self._row = row
 
     def __getitem__(self, name: str) -> Array:

@@ -15,7 +15,7 @@ from allocenv.core.rules.support import Gains
 from allocenv.core.types import Array, FloatArray
 
 BEST_GAIN = "what its best move gains in your objective"
-EMPTYING_GAIN = "what emptying it gains in your objective, per move"
+SHORTFALL = "that gain, less the highest of all"
 REGRET = "what the move gains in your objective, less the best gain"
 
 
@@ -30,10 +30,12 @@ def rule_features(problem: Any, key: str, obs: Mapping[str, Array], state: Ruled
     features: dict[str, Array] = {}
 
     if key == "slots":
-        features = ({BEST_GAIN: _signed_root(gains.best)} if gains else {}) | _own_data(problem, state, row, key, 0)
+        if gains:
+            highest = gains.best.max(where=obs["slot_mask"][: len(gains.best)], initial=0.0)
+            features = {BEST_GAIN: _signed_root(gains.best), SHORTFALL: _signed_root(gains.best - highest)}
+        features |= _own_data(problem, state, row, key, 0)
     elif key == "bins":
-        features = {EMPTYING_GAIN: _signed_root(gains.emptying)} if gains else {}
-        features |= _own_data(problem, state, row, key, 1)
+        features = _own_data(problem, state, row, key, 1)
     elif key == "placements" and gains:
         slot = int(obs["chosen"][0])
         places = np.arange(gains.arriving.shape[1]).repeat(problem.sizes.variants)

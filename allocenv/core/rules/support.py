@@ -25,7 +25,6 @@ class Gains(NamedTuple):
     kind_of: Array  # [I]
     best_placement: Array  # [I]  the legal one on another place that gains most, or -1
     best: Array  # [I]  its gain, or 0
-    emptying: Array  # [N]  the mean gain per move if all items of the place leave for their best placements
     is_complete: bool  # whether the cost reads nothing that a move changes and that these estimates leave out
 
 

@@ -166,7 +166,7 @@ def _ruled_metrics(own_metrics: _Method, own_cost: _Method, is_gain: bool) -> _M
         if taken := sorted(users_metrics.keys() & values.keys()):
             advice = "Choose another name"
             raise UserError(f"{type(problem).__name__}.own_metrics: the problem has a metric {taken[0]!r}. {advice}.")
-        return values | users_metrics | {"objective": problem.cost(state, row)}
+        return values | users_metrics
 
     return metrics
 

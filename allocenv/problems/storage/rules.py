@@ -4,7 +4,7 @@ from typing import Annotated, Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, BoolArray, IntArray, LongArray
+from allocenv.core import Array, BoolArray
 from allocenv.core.rules.support import EpisodeData, RuleSupport
 from allocenv.problems.storage.episode import BatchState
 from allocenv.problems.storage.instances.sets import Window
@@ -18,8 +18,8 @@ class SystemFacts(NamedTuple):
     request_pages: Annotated[int, "the number of its pages"]
     is_write: Annotated[bool, "whether it writes"]
     device_names: Annotated[Array, "[D] the names of the devices"]
-    used_pages: Annotated[IntArray, "[D] the pages on each device"]
-    capacity_pages: Annotated[LongArray, "[D] the pages that it can hold"]
+    used_pages: Annotated[Array, "[D] the pages on each device; 0 for the slowest, which holds all others"]
+    capacity_pages: Annotated[Array, "[D] the pages that it can hold; infinite for the slowest"]
     pages_written: Annotated[int, "the pages that have been written to the fastest device"]
     n_served: Annotated[int, "the requests that have been served"]
     latency_us: Annotated[float, "the sum of their latencies in microseconds"]
@@ -41,13 +41,14 @@ class SystemRules(RuleSupport):
         request = min(model.next_request.item(row), progress.end.item(row) - 1)
         is_measured = model.next_request.item(row) >= progress.measure_from.item(row)
 
+        # The slowest device holds the pages of later requests too, so its amounts would reveal their number.
         return SystemFacts(
             request_page=requests.address.item(requests.first_page.item(request)),
             request_pages=requests.n_pages.item(request),
             is_write=requests.is_write.item(request),
             device_names=data["_device_names"],
-            used_pages=model.alloc.used[row, 0].copy(),
-            capacity_pages=model.alloc.capacity[row, 0].copy(),
+            used_pages=np.append(model.alloc.used[row, 0, :-1], 0.0),
+            capacity_pages=np.append(model.alloc.capacity[row, 0, :-1], np.inf),
             pages_written=is_measured * (model.pages_written.item(row, 0) - progress.written_before.item(row)),
             n_served=is_measured * model.n_served.item(row),
             latency_us=is_measured * model.latency.item(row),

@@ -14,7 +14,7 @@ from allocenv.problems.vm.cluster.units import UNITS, is_gpu
 from allocenv.problems.vm.constraints import RACK
 from allocenv.problems.vm.model import State, is_legal
 
-DECIMALS = 9  # amounts are rounded, so that a machine without VMs uses exactly nothing
+DECIMALS = 10  # imagined amounts are rounded, so that a machine without VMs uses exactly nothing; 1 MiB has ten
 _UNITS = np.array([[UNITS["cpu"]], [UNITS["memory"]], [UNITS["gpu"]]])
 
 
@@ -147,18 +147,12 @@ class ClusterRules(RuleSupport):
         with np.errstate(all="ignore"):
             arriving = _finite([gain(*after) for after in zip(after_arrival, n_vms + fits, strict=True)])
             leaving = _finite([gain(*after) for after in zip(after_departure, n_vms - holds, strict=True)])
-            emptied = _finite([gain(0 * used, 0 * n_vms)])[0]
 
         best_placement = np.full(len(machine_of), -1)
         _find_best_targets(state.model, row, pairs, kind_of, np.argsort(-arriving, kind="stable"), best_placement)
-        can_move = best_placement >= 0
-        best_arrival = can_move * arriving[kind_of, best_placement // problem.sizes.variants]
         leaving = leaving[kind_of, machine_of]
-
-        can_empty = np.bincount(machine_of, can_move, len(costs)) == n_vms
-        emptying = can_empty * (emptied + np.bincount(machine_of, best_arrival, len(costs))) / np.maximum(n_vms, 1)
-        best = can_move * (leaving + best_arrival)
-        return Gains(leaving, arriving, kind_of, best_placement, best, emptying, is_complete)
+        best = (best_placement >= 0) * (leaving + arriving[kind_of, best_placement // problem.sizes.variants])
+        return Gains(leaving, arriving, kind_of, best_placement, best, is_complete)
 
 
 def _finite(gains: list[Array]) -> Array:

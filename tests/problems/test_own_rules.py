@@ -1,0 +1,179 @@
+"""Under a user's rules, every method of a table plays by them, and training works as usual."""
+
+from dataclasses import dataclass
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+import allocenv
+from allocenv.agents.config import RunConfig
+from allocenv.agents.training.validation import Validation
+from allocenv.core.problem.transition import EpisodeState
+from allocenv.core.solving.replay import states_along
+from allocenv.heuristics import first_fit
+from allocenv.problems import registry
+from allocenv.problems.variants import control_class
+from allocenv.utils.errors import UserError
+from tests.support.own_rules import RANDOM, SMALL, VM, Energy, RandomTask, with_hooks
+
+MODULE = "tests.support.own_rules"
+SHORT = {"agent_params.n_steps": 8, "agent_params.batch_size": 16, "train.n_envs": 2, "train.figures": False}
+METHODS = {
+    "vm": {"look_ahead", "linear", "two_stage", "two_stage_beam", "vmr2l"},
+    "storage": {"heat", "slow_only", "two_stage"},
+    "task": {"linear_cma", "patience", "tuned_patience", "greedy", "two_stage"},
+    "budget": {"value_per_token", "two_stage", "maskable_ppo"},
+}
+
+
+def evaluate(problem, agents=None, **options):
+    return allocenv.evaluate(problem, agents, **{"limit": 2, "seconds": 0.05, "processes": 1, **options})
+
+
+def train(name, **options):
+    overrides = SHORT | SMALL["vm"] | {"train.n_eval_episodes": 2}
+    allocenv.train(f"{MODULE}:{name}", steps=32, overrides=overrides, progress=False, processes=1, **options)
+    return next(Path("runs").rglob("config.toml")).parent
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("name", [*RANDOM, "entity"])
+def test_no_method_takes_a_forbidden_pair(name, seed):
+    problem = RANDOM.get(name, RandomTask)(seed=seed, **SMALL.get(name, SMALL["task"] | {"action": "entity"}))
+
+    results = evaluate(problem, against="all")
+
+    assert METHODS.get(name, {"linear_cma", "proposed_greedy"}) <= {row.method for row in results.rows}
+    assert not results.bounds
+    assert "left out" in str(results)
+
+    n_taken = 0
+    for row in results.rows:
+        assert row.legal, f"{row.method}: {row.refused}"
+        instance = results.instance_by_label[row.instance]
+        own_problem = results.problem_by_method[row.method].for_instances([instance])
+        for state, action in zip(states_along(own_problem, instance, row.plan), [*row.plan, None], strict=True):
+            metrics = own_problem.metrics(state, 0)
+            n_taken += metrics["taken"]
+            assert metrics["broken"] == 0, row.method
+            if name == "storage" and action is not None:
+                assert not own_problem.forbidden(own_problem.facts(EpisodeState(state, 0)))[0, action[1]]
+    assert n_taken > 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", RANDOM)
+@pytest.mark.parametrize("hook", ["forbidden", "own_metrics"])
+def test_a_hook_without_an_effect_changes_no_heuristics_result(name, hook):
+    results = {"forbidden": np.zeros((1, 1), bool), "own_metrics": {"seven": 7}}
+    against = ",".join(METHODS[name] - {"two_stage_beam"})
+
+    own = evaluate(with_hooks(name, **{hook: lambda self, s: results[hook]}), against=against)
+    usual = evaluate(name, against=against, **SMALL[name])
+
+    assert [row.objective for row in own.rows] == pytest.approx([row.objective for row in usual.rows])
+    if hook == "own_metrics":
+        assert {row.metrics["seven"] for row in own.rows} == {7}
+        assert "seven" in str(own)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("name", "method"), [("vm", "exact"), ("task", "nearest"), ("budget", "knapsack_rl")])
+def test_a_method_that_ignores_the_masks_stays_only_with_metrics_alone(name, method):
+    results = evaluate(with_hooks(name, own_metrics=lambda self, s: {"seven": 7}), against=method)
+    assert {row.metrics["seven"] for row in results.rows} == {7}
+
+    with pytest.raises(UserError, match=f"{method} works only under the built-in rules"):
+        evaluate(RANDOM[name](**SMALL[name]), against=method)
+
+
+@pytest.mark.slow
+def test_under_another_objective_the_general_greedy_joins():
+    results = evaluate(Energy(**SMALL["vm"]), limit=4)
+    means = {name: np.mean([row.objective for row in results.rows if row.method == name]) for name in results.kinds}
+
+    assert means.keys() == {"random", "greedy", "look_ahead", "linear"}
+    assert min(means, key=means.get) == "greedy"
+    assert "weak reference" in str(results)
+
+
+@pytest.mark.parametrize(("name", "method"), [("vm", "look_ahead"), ("storage", "heat"), ("task", "greedy")])
+def test_a_baseline_policy_obeys_the_constraint(name, method):
+    env = allocenv.make(RANDOM[name](**SMALL[name]))
+    policy = allocenv.baseline_policy(env, method)
+    obs, _ = env.reset(seed=0)
+
+    is_over = False
+    while not is_over:
+        obs, _, terminated, truncated, info = env.step(policy(obs))
+        is_over = terminated or truncated
+        assert not info["illegal"]
+
+
+def test_a_subclass_shares_its_table_only_if_it_cannot_have_changed_the_rules():
+    class Limited(VM):
+        limit = 0.9
+
+        def forbidden(self, s):
+            return (s.used_cores > self.limit * s.cores)[None]
+
+    class Shaped(Limited):
+        def shape_reward(self, step):
+            return 0.0
+
+    class Stricter(Limited):
+        limit = 0.5
+
+    assert [control_class(each) for each in (Limited, Shaped, Stricter)] == [Limited, Limited, Stricter]
+
+
+def test_only_another_objective_leaves_the_mixed_source():
+    sources = [RunConfig.load(f"{MODULE}:{name}").make_problem().source for name in ("Zones", "Energy")]
+
+    assert sources == ["mixed", "calibrated"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("config", ["ZonedEnergy", "ZonedEnergy/maskable_ppo", "ZonedEnergy/vmr2l"])
+def test_a_run_trains_and_is_judged_by_its_rules(config):
+    results = evaluate(train(config), against="greedy")
+
+    assert len(results.kinds) == 2
+    assert all(row.legal and row.objective > 500 and row.metrics["strays"] == 0 for row in results.rows)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("config", "init"), [("Energy", "vm_two_stage"), ("Energy/vmr2l", "vm_vmr2l")])
+def test_a_pretrained_agent_is_the_start_under_another_objective_too(config, init):
+    weights = allocenv.load(train(config, init=init) / "checkpoints" / "last").weights
+    name = "embed.0.weight" if init == "vm_two_stage" else "embed_slot.0.weight"
+    pretrained = allocenv.load(init).weights[name]
+
+    assert weights[name].shape[1] > pretrained.shape[1]
+    assert np.allclose(weights[name][:, : pretrained.shape[1]], pretrained, atol=0.05)
+
+
+def test_register_alone_lets_a_class_override_the_cost_which_validation_then_reads(monkeypatch):
+    @dataclass(frozen=True)
+    class Mine(VM):
+        def cost(self, state, row):
+            return 1000.0
+
+        def metrics(self, state, row):
+            return {"objective": 0.0}
+
+    with pytest.raises(UserError, match="define `added_cost` or `own_objective`"):
+        registry.validate_subclass(Mine)
+
+    monkeypatch.setitem(registry._user_specs, Mine, allocenv.ProblemSpec(Mine))
+    registry.validate_subclass(Mine)
+    assert Validation(Mine(**SMALL["vm"]), 2)(first_fit)["objective"] == 1000
+
+
+@pytest.mark.parametrize("name", RANDOM)
+def test_the_list_describes_what_the_hooks_see(succeeds, name):
+    output = succeeds("list", name, "--details")
+
+    assert all(f"`s.{field}`" in output for field in RANDOM[name].rule_support.facts_class._fields)
