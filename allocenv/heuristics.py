@@ -131,13 +131,14 @@ def _legal_actions(batch: Batch, row: int, scratch: State) -> IntArray:
 
 def _simulate(batch: Batch, row: int, actions: IntArray, scratch: State) -> tuple[FloatArray, BoolArray]:
     """Return the reward [n] that each action [n, 2] would get in the row, and whether it would end the episode [n]."""
+    problem = batch.problem.without_shaping() if batch.problem.has_rule_hooks else batch.problem  # its own control
     outcome = Outcome.zeros(SCRATCH_ROWS)
     rewards = []
     ends_episode = []
 
     for chunk in _chunks(actions):
         _copy_row(batch.state, row, scratch, len(chunk))
-        batch.problem.step(scratch, chunk, outcome, 0, len(chunk))
+        problem.step(scratch, chunk, outcome, 0, len(chunk))
         rewards.append(outcome.rewards[: len(chunk)].copy())
         ends_episode.append((outcome.terminated | outcome.truncated)[: len(chunk)])
     return np.concatenate(rewards), np.concatenate(ends_episode)

@@ -245,7 +245,7 @@ def test_an_own_rule_is_a_baseline(against, row):
 @pytest.mark.parametrize(
     ("method", "advice"),
     [
-        ("cost", "define `shape_reward`"),
+        ("cost", "would not follow"),
         ("step", "define `shape_reward`"),
         ("reward", "shape_reward"),
         ("shape_rewards", "did you mean `shape_reward`"),

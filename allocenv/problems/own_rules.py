@@ -83,6 +83,10 @@ def _obedient_solvers(base: ProblemSpec, problem: Any) -> dict[str, SolverSpec]:
     kept = {name: usual[name] for name in problem.rule_support.obedient_solvers(problem) if name in usual}
 
     solvers = {name: spec for name, spec in kept.items() if not _is_simulated(spec.solver, problem)}
+    for name, spec in solvers.items():
+        if not isinstance(spec.solver, PolicySolver):  # it may cut its plan by the rewards, which the class may shape
+            solvers[name] = spec._replace(solver=partial(_solve_unshaped, spec.solver))
+
     solvers |= _stepwise_solvers(base, problem)
     if problem.fully_observable and (problem.changes_objective or not solvers):  # else a trial would show the future
         solvers[GREEDY] = SolverSpec(GREEDY_UNDER_RULES, "none")
@@ -105,6 +109,10 @@ def _obedient_step_policies(base: ProblemSpec, problem: Any) -> dict[str, MakePo
     """Return the policies for `baseline_policy`. The base's own make plans under the built-in rules."""
     rules: Mapping[str, Any] = base.observation_rules
     return {name: partial(_constant, rules[name]) for name in _obedient_solvers(base, problem) if name in rules}
+
+
+def _solve_unshaped(solver: Solver, problem: Any, instance: Instance, options: SolverOptions) -> Solution:
+    return solver(problem.without_shaping(), instance, options)
 
 
 def _constant(policy: Policy, problem: Any, rng: np.random.Generator) -> Policy:

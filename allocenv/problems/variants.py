@@ -30,8 +30,7 @@ def control_name(name: str) -> str:
 
 def control_of(problem: Problem) -> Problem:
     """Return the problem's control, with the same parameters."""
-    control = as_variant(problem, control_class(type(problem)), {})
-    return control.without_shaping() if control.has_rule_hooks else control  # one class may define both
+    return as_variant(problem, control_class(type(problem)), {})
 
 
 def as_variant(problem: Problem, variant: type[Problem], params: Mapping[str, Any]) -> Problem:

@@ -27,6 +27,11 @@ METHODS = {
 }
 
 
+@pytest.fixture(autouse=True)
+def _empty_folder(monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+
+
 def evaluate(problem, agents=None, **options):
     return allocenv.evaluate(problem, agents, **{"limit": 2, "seconds": 0.05, "processes": 1, **options})
 
@@ -97,6 +102,16 @@ def test_under_another_objective_the_general_greedy_joins():
     assert means.keys() == {"random", "greedy", "look_ahead", "linear"}
     assert min(means, key=means.get) == "greedy"
     assert "weak reference" in str(results)
+
+
+@pytest.mark.slow
+def test_a_reward_that_is_shaped_beside_the_rules_alters_no_baseline():
+    members = {"minimises": "power", "own_objective": Energy.own_objective}
+    shaped = with_hooks("vm", **members, shape_reward=lambda self, step: -1.0)
+
+    results = [evaluate(each, against="greedy,look_ahead") for each in (shaped, with_hooks("vm", **members))]
+
+    assert [row.objective for row in results[0].rows] == [row.objective for row in results[1].rows]
 
 
 @pytest.mark.parametrize(("name", "method"), [("vm", "look_ahead"), ("storage", "heat"), ("task", "greedy")])
