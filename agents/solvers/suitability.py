@@ -96,6 +96,9 @@ def _obstacle(name: str, card: ModelCard, problem: Problem) -> str:
     if card["problem"] != built_in(type(problem)):
         return f"was trained on {card['problem']}"
 
+    if problem.changes_rules and card["agent"] not in ("two_stage", "maskable_ppo"):
+        return "does not decide by the masks, and so would ignore your rules"
+
     requirements = card["offer"]
     for param, value in requirements["params"].items():
         if param not in problem.interface_params and problem.value_in_effect(param) != value:
