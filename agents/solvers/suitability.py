@@ -66,6 +66,9 @@ def interface_of(card: ModelCard, problem: Problem) -> dict[str, Any]:
 def _unmet_condition(card: ModelCard, problem: Problem) -> str:
     """Return the first of a card's conditions that the problem does not meet, in words; empty if it meets all."""
     trained_for = card["offer"].get("minimises", problem.minimises)
+    if problem.changes_objective:  # also if the class keeps the objective's name
+        return f"was trained for another objective ({trained_for})"
+
     conditions = {OBJECTIVE: [trained_for], **card.get(HOLDS, {})}
     traits = {OBJECTIVE: problem.minimises, **spec_of(problem).report.traits(problem)}
 

@@ -211,7 +211,6 @@ def _baselines(base: ProblemSpec, problem: Any) -> Baselines:
         rule=first if first in heuristics else next(iter(heuristics), RANDOM),
         pretrained=usual.pretrained,
         rivals=tuple(heuristics),  # none of them was tuned for these rules
-        pretrained_holds=usual.pretrained_holds and not problem.changes_objective,
     )
 
 
