@@ -32,6 +32,15 @@ _PRETRAINED_WEIGHTS = {
 }
 
 
+def config_without_guard(tables: dict[str, Any]) -> dict[str, Any]:
+    """Remove storage's parameter `guard`. It never affected the windows on which an agent trains."""
+    if str(tables.get("problem")).partition("/")[0] == "storage":
+        for name in ("params", "train_params"):
+            if isinstance(tables.get(name), dict):
+                tables[name] = {key: value for key, value in tables[name].items() if key != "guard"}
+    return tables
+
+
 def manifest_with_choices(manifest: dict[str, Any]) -> dict[str, Any]:
     """Add the settings that the user chose, the pretrained weights that the run began with, and each session's length.
 

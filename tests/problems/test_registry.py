@@ -1,12 +1,13 @@
-"""Specs of a user's problems."""
+"""Making a problem by name, and the specs of a user's problems."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 
 import pytest
 
 import allocenv
-from allocenv.problems.registry import solvers_of, spec_of
+from allocenv.problems.registry import PROBLEMS, REGISTRY, solvers_of, spec_of
 from allocenv.problems.vm.problem import VMRescheduling
+from allocenv.utils.errors import UserError
 from tests.support.toy_problem import Toy
 
 
@@ -39,3 +40,25 @@ def test_pretrained_agents_for_other_features_are_named():
 
     with pytest.raises(ValueError, match="two_stage was trained with other features"):
         allocenv.evaluate(OneMoreFeature(n_pms=4), against="two_stage", limit=1)
+
+
+def test_an_unknown_parameter_is_refused_with_a_hint():
+    with pytest.raises(UserError, match=r"vm has no parameter n_pm \(did you mean `n_pms`\?\)"):
+        allocenv.make_problem("vm", n_pm=5)
+
+
+@pytest.mark.parametrize("name", REGISTRY)
+@pytest.mark.parametrize("value", [2.5, float("nan")])
+def test_a_count_must_be_a_whole_number(name, value):
+    counts = [field.name for field in fields(PROBLEMS[name]) if field.type in (int, int | None)]
+
+    assert counts
+    for count in counts:
+        with pytest.raises(UserError, match=f"{count}: expected a whole number"):
+            allocenv.make_problem(name, **{count: value})
+
+
+def test_a_whole_float_is_taken_as_a_count():
+    n_pms = allocenv.make_problem("vm", n_pms=12.0).n_pms
+
+    assert (n_pms, type(n_pms)) == (12, int)

@@ -4,7 +4,7 @@ import pytest
 
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig, format_assignments, parse_assignments
 from allocenv.agents.config.catalog import config_names, find_config
-from allocenv.agents.config.toml import read_toml
+from allocenv.agents.config.toml import format_toml, read_toml
 from allocenv.utils.errors import InputError
 
 SMALL_CONFIG = """
@@ -215,3 +215,12 @@ def test_any_config_takes_a_parameter_at_the_top_but_not_two_values_for_it(heade
     file.write_text(file.read_text() + "n_pms = 5")
     with pytest.raises(ConfigError, match=f"{file.name}: .*n_pms: found [45], expected only one value"):
         RunConfig.load(file)
+
+
+def test_a_stored_config_that_names_storages_guard_still_loads(tmp_path):
+    config = RunConfig.load("storage", {"warm": 400})
+    stored = config.to_dict()  # format 1 has no marker
+    stored["params"]["guard"] = stored["train_params"]["guard"] = False
+    (tmp_path / "config.toml").write_text(format_toml(stored))
+
+    assert RunConfig.load(tmp_path / "config.toml").to_dict() == config.to_dict()
