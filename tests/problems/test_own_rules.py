@@ -170,6 +170,19 @@ def test_a_pretrained_agent_is_the_start_under_another_objective_too(config, ini
     assert np.allclose(weights[name][:, : pretrained.shape[1]], pretrained, atol=0.05)
 
 
+@pytest.mark.slow
+def test_the_evaluation_that_ends_a_training_is_not_reused_after_the_users_data_is_edited(succeeds):
+    for seed in range(4):
+        succeeds("data", "generate", "vm", "--machines", 6, "--seed", seed, "--out", f"days/{seed}.json")
+    Path("marks.txt").write_text("vm_0")
+    overrides = SHORT | {"max_moves": 4}
+    allocenv.train(f"{MODULE}:Marked", input="days", steps=32, overrides=overrides, progress=False, processes=1)
+
+    Path("marks.txt").write_text("vm_0 vm_1")
+
+    assert {row.metrics["marked"] for row in allocenv.evaluate("runs", save=True, processes=1).rows} == {2}
+
+
 def test_register_alone_lets_a_class_override_the_cost_which_validation_then_reads(monkeypatch):
     @dataclass(frozen=True)
     class Mine(VM):

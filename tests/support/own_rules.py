@@ -1,6 +1,7 @@
 """Subclasses with rules of their own, as a user writes them."""
 
 from dataclasses import dataclass
+from pathlib import Path
 
 import numpy as np
 
@@ -29,6 +30,14 @@ class Zones(VM):
 
     def own_metrics(self, s):
         return {"strays": (s.zone[s.home_of] != s.zone[s.machine_of]).sum()}
+
+
+class Marked(VM):
+    def own_data(self, s, rng):
+        return {"is_marked": np.isin(s.vm_names, Path("marks.txt").read_text().split())}
+
+    def own_metrics(self, s):
+        return {"marked": s.is_marked.sum()}
 
 
 class Energy(VM):

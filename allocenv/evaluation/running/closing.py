@@ -9,6 +9,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
+from allocenv.core import Instance, Problem
+from allocenv.core.batch import Batch
 from allocenv.core.reporting.rows import Row, methods_of
 from allocenv.evaluation.files.result_files import FILE, read_results, rewrite_document, with_plans
 from allocenv.evaluation.results import Results
@@ -35,7 +37,7 @@ def row_keys(job: EvaluationJob) -> dict[str, str]:
     if None in own_code:  # as in a notebook
         return {}
 
-    instances = [(label, fingerprint(instance)) for label, instance in setting.instances]
+    instances = [(label, fingerprint(each), _own_data(setting.problem, each)) for label, each in setting.instances]
     shared = (job.name, job.shown_params, job.seed, job.seeds, instances, code_fingerprint(), own_code, machine())
 
     identities: dict[str, object] = {name: (name, each.limit) for name, each in job.methods.items() if each.is_baseline}
@@ -44,6 +46,16 @@ def row_keys(job: EvaluationJob) -> dict[str, str]:
         if len(infos) == len(runs):
             identities[name] = [(info.place, info.identity, info.last_step, dict(info.code)) for info in infos]
     return {name: fingerprint(repr((shared, identity))) for name, identity in identities.items()}
+
+
+def _own_data(problem: Problem, instance: Instance) -> str:
+    """Return a hash of what a user's rules add to an instance. They may read it from a file that gets edited."""
+    if not problem.has_rule_hooks:
+        return ""
+
+    batch = Batch(problem.for_instances([instance]), 1)
+    batch.load([instance])
+    return fingerprint(dict(batch.state.rulings[0].data))
 
 
 def mark_as_closing(results: Results) -> None:
