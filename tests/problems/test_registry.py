@@ -1,5 +1,6 @@
 """Making a problem by name, and the specs of a user's problems."""
 
+import re
 from dataclasses import dataclass, fields, replace
 
 import pytest
@@ -9,6 +10,8 @@ from allocenv.problems.registry import PROBLEMS, REGISTRY, solvers_of, spec_of
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.utils.errors import UserError
 from tests.support.toy_problem import Toy
+
+COUNT_TYPE = r"<class 'int'>|int \| (tuple.*|None)"
 
 
 def test_a_subclass_inherits_the_closest_spec():
@@ -50,7 +53,7 @@ def test_an_unknown_parameter_is_refused_with_a_hint():
 @pytest.mark.parametrize("name", REGISTRY)
 @pytest.mark.parametrize("value", [2.5, float("nan")])
 def test_a_count_must_be_a_whole_number(name, value):
-    counts = [field.name for field in fields(PROBLEMS[name]) if field.type in (int, int | None)]
+    counts = [field.name for field in fields(PROBLEMS[name]) if re.fullmatch(COUNT_TYPE, str(field.type))]
 
     assert counts
     for count in counts:
