@@ -22,6 +22,7 @@ SUM_TOLERANCE = 1e-3  # a spreadsheet saves its numbers as it shows them, which 
 
 _CLOCK_TIME = re.compile(r"(\d+):(\d\d)(:\d\d)?")
 _SAYS_TOTAL = re.compile(r"tota|\bsum|\bsomme\b|gesamt|ergebnis|razem|итого|[計计계]", re.IGNORECASE)
+_SAYS_AVERAGE = re.compile(r"(averages?|avg\.?|mean|mittelwert|durchschnitt|moyenne) ?:?", re.IGNORECASE)
 
 
 class _Sums(NamedTuple):
@@ -102,6 +103,13 @@ def validate_no_totals(table: Table) -> None:
             expected = f"data, but this row holds the sums of the other rows. Remove it, or {remedy} if it is data"
             found = label or ", ".join(filter(None, _cells(table, row)))
             raise InputError(table.source, f"line {table.lines[row]}", found, expected)
+
+
+def validate_no_average(table: Table) -> None:
+    """Raise InputError for a last row that calls itself the average. Among equal rows, its numbers would not tell."""
+    if len(table) > 1 and _SAYS_AVERAGE.fullmatch(label := next(filter(None, _cells(table, len(table) - 1)), "")):
+        expected = "data, and no row of averages. Remove it, or move it among the others if it is data"
+        raise InputError(table.source, f"line {table.lines[-1]}", label, expected)
 
 
 def _count_sums(table: Table) -> _Sums:

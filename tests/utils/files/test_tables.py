@@ -133,6 +133,12 @@ def test_a_row_of_totals_is_known_by_its_sums(rows, line):
         read(f"id,km,place\n{rows}\n")
 
 
+@pytest.mark.parametrize("rows", ["a,16,64\nb,16,64\nAverage,16,64", "a,10,1\nb,20,3\nTotal,30,4\nMean:,15,2"])
+def test_a_last_row_of_averages_is_refused(rows):
+    with pytest.raises(InputError, match="no row of averages"):
+        read(f"id,km,place\n{rows}\n")
+
+
 @pytest.mark.parametrize(
     "rows",
     [
