@@ -19,6 +19,7 @@ from allocenv.utils.files.numbers import plain_number
 TYPICAL_ROWS = 20  # so many rows at the top show which columns hold numbers
 MIN_ADDENDS = 3  # a number is often the sum of two others by chance, as 60 minutes are of 30 and 30
 SUM_TOLERANCE = 1e-3  # a spreadsheet saves its numbers as it shows them, which is rounded
+MEAN_TOLERANCE = 0.05  # a mean is often shown as a whole number
 
 _CLOCK_TIME = re.compile(r"(\d+):(\d\d)(:\d\d)?")
 _SAYS_TOTAL = re.compile(r"tota|\bsum|\bsomme\b|gesamt|ergebnis|razem|итого|[計计계]", re.IGNORECASE)
@@ -106,8 +107,15 @@ def validate_no_totals(table: Table) -> None:
 
 
 def validate_no_average(table: Table) -> None:
-    """Raise InputError for a last row that calls itself the average. Among equal rows, its numbers would not tell."""
-    if len(table) > 1 and _SAYS_AVERAGE.fullmatch(label := next(filter(None, _cells(table, len(table) - 1)), "")):
+    """Raise InputError for a last row of averages. Only its label tells it from one of several equal rows."""
+    label = next(filter(None, _cells(table, len(table) - 1)), "") if len(table) > 2 else ""
+    if not _SAYS_AVERAGE.fullmatch(label):
+        return
+
+    # The row above it may hold the totals.
+    columns = [numbers for numbers in _amounts(table) if numbers[-1] != 0]
+    are_means = [np.isclose([each[:-1].mean(), each[:-2].mean()], each[-1], MEAN_TOLERANCE).any() for each in columns]
+    if are_means and all(are_means):
         expected = "data, and no row of averages. Remove it, or move it among the others if it is data"
         raise InputError(table.source, f"line {table.lines[-1]}", label, expected)
 

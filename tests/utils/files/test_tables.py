@@ -147,6 +147,7 @@ def test_a_last_row_of_averages_is_refused(rows):
         "a,16,64\nb,16,64\nlarge,48,192\nc,16,64",
         "Imran,,gas\nPaulo,,gas\nSuma,,roofing",
         "a,1,1\nb,2,2\nTotal,45,4",
+        "sum,3,8\nproduct,5,8\naverage,7,8",
         "a,1,x\nSuma,2,y\nc,1,z",
         "a,0,0\nb,0,0\nc,0,0\nd,0,0",
     ],
