@@ -21,7 +21,7 @@ from allocenv.problems.registry import REGISTRY, make_problem
 from allocenv.problems.score_scale import scale_methods
 from allocenv.utils.hashing import checksum
 
-SCALE_BY_VERSION = {9: "b1146dacc1164b62"}
+SCALE_BY_VERSION = {9: "b1146dacc1164b62", 10: "f07ad57a00c97ea0"}
 COLLAPSE = 0.25  # of the score; healthy seeds lie within 0.15 of their median
 
 EACH_TASK = pytest.mark.parametrize("task", TASKS, ids=lambda task: task.name)
