@@ -83,7 +83,8 @@ def test_a_training_refuses_a_folder_with_other_files_of_its_names(name):
 def test_an_output_folder_is_refused_if_another_file_would_be_overwritten(command, name, fails):
     write_atomically(name, WORK)
 
-    assert f"{name} would be overwritten" in fails(*command.split(), "--out", ".")
+    reason = "is an input of this command, and " if name in command else ""
+    assert f"{name} {reason}would be overwritten" in fails(*command.split(), "--out", ".")
 
 
 @pytest.mark.slow

@@ -157,12 +157,27 @@ def test_a_table_is_the_same_in_every_usual_form(tmp_path, kind):
         assert read(sample, tmp_path / str(seed), **contents) == expected, contents
 
 
-@pytest.mark.parametrize("kind", TABLES)
-def test_totals_and_other_code_pages_are_refused_by_name(tmp_path, kind):
+def row_of_totals(rows):
+    columns = list(zip(*(row.split(",") for row in rows), strict=True))[1:]
+    has_numbers = [all(re.fullmatch(r"[\d.]+", cell) for cell in column) for column in columns]
+    sums = [
+        f"{sum(map(float, column)):g}" if is_numeric else ""
+        for column, is_numeric in zip(columns, has_numbers, strict=True)
+    ]
+    return ",".join(["Total", *sums])
+
+
+@pytest.mark.parametrize("kind", [kind for kind in TABLES if kind != "verdicts"])  # which has nothing to add up
+def test_totals_are_refused_by_name(tmp_path, kind):
     for name, lines in TABLES[kind].files.items():
-        totals = "Total" + ",2" * lines[0].count(",")
+        lines = [*lines, lines[-1]]
         with pytest.raises(InputError, match=f"{name}: line {len(lines) + 1}: found 'Total'"):
-            read(TABLES[kind], tmp_path, **{name: "\n".join([*lines, totals]).encode()})
+            read(TABLES[kind], tmp_path, **{name: "\n".join([*lines, row_of_totals(lines[1:])]).encode()})
+
+
+@pytest.mark.parametrize("kind", TABLES)
+def test_other_code_pages_are_refused_by_name(tmp_path, kind):
+    for name, lines in TABLES[kind].files.items():
         with pytest.raises(InputError, match=f'{name}: line 2: .* "CSV UTF-8"'):
             read(TABLES[kind], tmp_path, **{name: "\nŻ".join(lines).encode("cp1250")})
 

@@ -28,7 +28,7 @@ def compare_command(
         str | None,
         typer.Option(
             metavar="NAME,...",
-            help="Show these of the problem's metrics, with paired differences. One of them may be objective.",
+            help="Comma-separated metrics of the problem, or objective, to show with paired differences.",
         ),
     ] = None,
     reference: Reference = None,

@@ -26,7 +26,8 @@ def test_a_page_has_every_section_in_order(name):
     page = environment_page(name)
 
     assert page.startswith(f"# allocenv/{REGISTRY[name].env_name}\n")
-    assert re.findall(r"^## (.*)$", page, re.M) == SECTIONS
+    rules = ["Rules of your own"] if name in ("vm", "storage", "task", "budget") else []
+    assert re.findall(r"^## (.*)$", page, re.M) == [*SECTIONS[:-1], *rules, SECTIONS[-1]]
 
 
 @pytest.mark.parametrize("name", PROBLEMS)

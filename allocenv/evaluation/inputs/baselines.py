@@ -75,7 +75,7 @@ def choose_baselines(
 
     if against.adds_pretrained:
         names += [each for each in pretrained if each != unsuited]
-    if not names:
+    if against.names and not names:
         wanted = ",".join(against.names)
         raise ArgumentError(f"`against`: with these parameters, the problem has no method of the kind {wanted}.")
 

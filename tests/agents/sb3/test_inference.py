@@ -96,7 +96,7 @@ def test_evaluate_takes_the_first_of_nearly_tied_placements_as_predict_does(name
 
 
 def test_predict_follows_a_model_whose_weights_or_layers_change():
-    agent = random_agent("budget")
+    agent = random_agent("vm")  # its slots differ from the start
     loaded = allocenv.load(agent.model)
     obs = first_observations(agent.problem)
     extractor = agent.model.policy.features_extractor
@@ -116,7 +116,7 @@ def test_an_index_out_of_range_never_reaches_the_kernel(key):
     obs = first_observations(agent.problem)
     obs[key][0, 0] = 10**6
 
-    with pytest.raises(RuntimeError, match="out of bounds"):
+    with pytest.raises(allocenv.UserError, match=f"an index of .* in `{key}`"):
         agent.actor().predict(obs)
 
 

@@ -151,7 +151,7 @@ def test_the_table_shows_the_tasks_that_the_response_leaves_out(options, succeed
     out = succeeds("evaluate", "task", "--instances", "days", "--against", "greedy,rate", *options)
 
     assert "undone" in out
-    assert out.count(" 23.0") == 2
+    assert out.partition("The response is")[0].count(" 23.0") == 2
 
 
 @pytest.mark.parametrize(

@@ -116,7 +116,7 @@ def test_time_limits_are_kept_and_unserved_tasks_have_a_reason(mission, served, 
 
 
 def test_journeys_home_are_in_every_output_and_a_far_task_does_not_squash_the_map(tmp_path):
-    jobs = [{"id": "near", "x": 3, "y": 4, "work": 10}, {"id": "far", "x": 9000, "y": 0}]
+    jobs = [{"id": "near", "x": 3, "y": 4, "work": 10}, {"id": "far", "x": 9000, "y": 0, "work": 1}]
     (tmp_path / "m.json").write_text(json.dumps(one_person(jobs, return_home=True, horizon=50)))
     result = plan_missions(tmp_path / "m.json", out=tmp_path, seconds=0.1)
     message = str(result)
@@ -267,6 +267,7 @@ def test_the_reason_for_an_unserved_task_suggests_remedies(tmp_path):
 
     assert message.endswith("it would fit at 0.00 with 1 more gas, or if Ana worked until 120.00")
 
+    people = [person | {"x": 0, "y": 0} for person in people]
     far = {"entities": people, "tasks": [{"id": "far", "x": 50, "y": 0}], "return_home": True}
     assert (
         "Ana would be home at 101.00, but is only available until 100.00"
@@ -351,13 +352,13 @@ def test_a_journey_to_a_cancelled_task_is_finished_and_absence_persists(tmp_path
     mission = {"entities": people, "tasks": [{"id": "both", "x": 60, "needs": [2]}]}
     plan, _ = checked_plan(mission, tmp_path)
     (tmp_path / "plan.json").write_text(json.dumps(plan))
-    mission["tasks"].append({"id": "office", "needs": [1]})
+    mission["tasks"].append({"id": "office", "x": 0, "needs": [1]})
     starts, notes = replan(mission, tmp_path, 50, ["Ben"])
 
     assert starts == {"office": 120}
     assert "left out: both" in notes[-1]
 
-    mission["tasks"].append({"id": "urgent", "needs": [1], "value": 9})
+    mission["tasks"].append({"id": "urgent", "x": 0, "needs": [1], "value": 9})
     starts, notes = replan(mission, tmp_path, 55)
 
     assert min(starts.values()) == 120
@@ -462,7 +463,7 @@ def test_a_task_without_needs_takes_anyone(tmp_path):
         ({"entities": [{"abilities": {"WP": 1}}], "tasks": [{"needs": {"wps": 1}}]}, "did you mean 'WP'"),
         ({"entities": [{"abilities": {"WP": 1}}], "tasks": [{"WP": 1}]}, "expected the name need_WP"),
         (town(task={"panel": {"needs": {"1": 1, "3": 1}}}), "an ability that an entity has: 1, 2"),
-        (one_person([{"id": "a", "x": 5}, {"id": "b", "x": 5, "y": 1}]), "found {'x': 5.0}, expected both"),
+        (one_person([{"id": "b", "x": 5, "y": 1}, {"id": "a", "x": 5}]), "found {'x': 5.0}, expected both"),
         (town(task={"priority": 1}), r"did you mean 'value' \(its priority: .*valuable or urgent"),
         (town(task={"owner": "Ana"}), "only with benchmark rules"),
         (town(entity={"place": 0}), "only together with travel_times"),
@@ -528,9 +529,9 @@ def test_too_large_a_time_limit_is_rejected_with_the_maximum(tmp_path):
 def test_a_delayed_member_joins_its_waiting_team_from_where_it_is(tmp_path):
     people = [{"id": name, "abilities": [1], "x": 0} for name in ("Ana", "Ben")]
     tasks = [
-        {"id": "first", "x": 1, "needs": [1], "entity": "Ana", "latest_start": 1},
-        {"id": "on_the_way", "x": 19, "needs": [1], "entity": "Ana"},
-        {"id": "both", "x": 20, "needs": [2]},
+        {"id": "first", "x": 1, "needs": [1], "work": 1, "entity": "Ana", "latest_start": 1},
+        {"id": "on_the_way", "x": 19, "needs": [1], "work": 1, "entity": "Ana"},
+        {"id": "both", "x": 20, "needs": [2], "work": 1},
     ]
     plan, _ = checked_plan({"entities": people, "tasks": tasks}, tmp_path)
     (tmp_path / "plan.json").write_text(json.dumps(plan))
