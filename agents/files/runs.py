@@ -2,8 +2,8 @@
 
 runs/<problem>/<agent>/<name>/
     config.toml      the complete config
-    run.json         the manifest: the roles of the data, and the commit and versions of each session
-    results.json     every evaluation, and the baselines
+    run.json         which data trained, validated and tested it, and the versions of the code
+    results.json     every validation, and the baselines
     checkpoints/     the best and the latest few
     events.out.*     the curves, for TensorBoard
 runs/<problem>/~baselines/    the baselines' curves, shared by all runs with the same validation instances

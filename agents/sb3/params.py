@@ -22,9 +22,21 @@ GradientNorm: TypeAlias = Annotated[float, Meta(ge=1e-9, le=1e9)]
 
 @dataclass(frozen=True)
 class PPOParams:
-    """PPO's hyperparameters under SB3's names, the `width` of the network's hidden layers, and the `optimizer`.
+    """PPO's hyperparameters, under SB3's names where it has them.
 
     Args:
+        n_steps: the steps of each environment in one rollout.
+        batch_size: the steps in one minibatch.
+        n_epochs: the passes over a rollout in one update.
+        gamma: the discount factor.
+        gae_lambda: the decay of the generalised advantage estimate. At 1, advantages come from whole returns.
+        clip_range: how far an action's probability ratio may move from 1 before it is clipped.
+        normalize_advantage: whether advantages are shifted and scaled to a mean of 0 and a standard deviation of 1.
+        ent_coef: the weight of the entropy bonus.
+        vf_coef: the weight of the critic's loss.
+        max_grad_norm: the norm at which gradients are clipped.
+        width: the number of units per hidden layer.
+        optimizer: `soap`, `adam` or a torch optimiser as `module:Class`.
         target_kl: the divergence at which an update ends early. A run cannot store None, so 1000 stands for no limit.
         algorithm: a subclass of the agent's algorithm as `module:Class`, to train with in its place; see `ppo.py`.
         algorithm_kwargs: further arguments of its constructor.

@@ -24,6 +24,7 @@ class TwoStageParams(PPOParams):
             `allocenv.BaseTwoStageNetwork` or `allocenv.BaseGraphNetwork` as `module:Class`. It is built with
             `network_kwargs`, and with `width` and `n_queries` if it has such arguments.
             For a problem of your own, the default is `graph`, unless that is too large or a setting needs `tree`.
+        network_kwargs: further arguments of the network's constructor.
         optimizer_kwargs: further arguments of the optimiser, such as `weight_decay`.
         ent_coef_decay: whether `ent_coef` falls linearly to zero over the training.
         ortho_init: whether the linear layers start with orthogonal weights, unless the network initialises them.
@@ -33,7 +34,7 @@ class TwoStageParams(PPOParams):
             `episode_groups.py`.
         critic: whether to learn a value function. Without one, `group_size` must be above 1 and `n_steps` should cover
             a whole episode. `gae_lambda` is then 1 and `vf_coef` is 0, whatever the config says.
-        macro_credit: whether to share a reward among the moves that led to it; see `TwoStageBuffer`.
+        macro_credit: whether to share a reward with the earlier, unrewarded moves out of the same bin.
         sequence_length: how many consecutive steps stay together in PPO's minibatches. If an action changes only a few
             bins, longer sequences are much faster to learn from; see `grouping.py`.
         sampling_temperature: the softmax temperature at which the trained agent samples episodes to keep the best.
