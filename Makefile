@@ -127,12 +127,14 @@ constraints:  ## pin what pyproject.toml asks for, on every supported Python; ne
 	uv pip compile --quiet --universal --python-version 3.10 --extra dev --extra docs --extra serve --extra trl --extra smollm --no-annotate \
 		--custom-compile-command 'make constraints' --output-file constraints.txt pyproject.toml
 
-bench: setup  ## time every interface into docs/results/speed.md, then environments and searches by pytest-benchmark
+bench: setup  ## time every interface into benchmarks/results/speed.md, then environments and searches by pytest-benchmark
 	$(BIN)/python -m benchmarks.speed.table
+	$(BIN)/python -m benchmarks.pages
 	$(BIN)/python -m pytest -q -o python_files='bench_*.py' benchmarks
 
-readme: setup  ## write the stored tables again, each by the command below it (ten minutes, idle machine, $$ALLOCENV_DATA)
-	ALLOCENV_RESULT_CACHE_MB=0 $(BIN)/python -m benchmarks.pages.tables --rerun
+readme: setup  ## repeat the stored evaluations, and write the pages (ten minutes, $$ALLOCENV_DATA)
+	ALLOCENV_RESULT_CACHE_MB=0 $(BIN)/python -m benchmarks.pages.tables
+	$(BIN)/python -m benchmarks.pages
 
 notebooks: setup  ## execute the notebooks and store their outputs (twenty minutes, $$ALLOCENV_DATA)
 	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python docs/execute_notebooks.py notebooks/*.ipynb

@@ -1,59 +1,33 @@
-"""The reference lists every public name, and describes every argument in the signatures that it shows."""
+"""The reference lists every public name, and describes every argument and hyperparameter that it shows."""
 
 import inspect
-import pkgutil
-import re
+from dataclasses import fields
 
 import pytest
 
 import allocenv
-from tests.support.paths import DOCS
+from allocenv.agents.config.train import TrainConfig
+from allocenv.agents.registry import AGENTS, agent_class
+from docs import docstrings
+from docs.api_page import INTRODUCTION, SECTIONS
+from docs.settings_page import meanings
 
-REFERENCE = (DOCS / "reference" / "api.md").read_text("utf-8")
-
-# A class with `()` after its name is shown without its signature, since users never create one.
-DIRECTIVE = re.compile(
-    r"^\.\. auto(?:function|class|exception):: (?P<name>[\w.]+)(?P<hides_signature>\(\))?\n(?P<body>(?:(?: .*)?\n)*)",
-    re.M,
-)
-SECTION = re.compile(r"^(?:Args|Attributes):\n((?:(?: .*)?\n)*)", re.M)
-ENTRY = re.compile(r"^    (\w+):", re.M)
-
-
-def shown_methods(cls, options):
-    """Return the methods that the options of an `autoclass` show, by their names."""
-
-    def names_after(option):
-        return re.findall(r"\w+", "".join(re.findall(f":{option}:(.*)", options)))
-
-    names = names_after("members") + re.findall(r"automethod:: (\w+)", options)
-    if ":members:\n" in options:  # all that have a docstring
-        names = [name for name, member in vars(cls).items() if member.__doc__ and not name.startswith("_")]
-
-    members = {name: getattr(cls, name) for name in names if name not in names_after("exclude-members")}
-    return {name: member for name, member in members.items() if inspect.isroutine(member) and callable(member)}
+ENTRIES = [entry for entries in SECTIONS.values() for entry in entries]
+WITH_SB3_KEYS = {"a2c", "trpo", "recurrent_ppo", "dqn", "qrdqn"}  # Stable-Baselines3 documents their constructors
 
 
 def shown_signatures():
     """Return each function, class and method whose signature the reference shows, by its name."""
-    shown = {}
-    for entry in DIRECTIVE.finditer(REFERENCE):
-        name = entry["name"].removeprefix("allocenv.")
-        target = pkgutil.resolve_name(f"allocenv.{name}")
-        if not entry["hides_signature"]:
-            shown[name] = target
-        shown |= {f"{name}.{key}": method for key, method in shown_methods(target, entry["body"]).items()}
+    shown = {entry.name: entry.target for entry in ENTRIES if entry.is_called}
+    for entry in ENTRIES:
+        members = {f"{entry.name}.{name}": getattr(entry.target, name, None) for name in entry.member_names()}
+        shown |= {name: member for name, member in members.items() if inspect.isroutine(member) and callable(member)}
     return shown
 
 
-def described_arguments(target):
-    return {name for section in SECTION.findall(f"{inspect.getdoc(target)}\n") for name in ENTRY.findall(section)}
-
-
 def test_the_reference_lists_every_public_name():
-    listed = set(re.findall(r"^\.\. (?:auto\w+|data):: (\w+)", REFERENCE, re.M))
-
-    assert set(allocenv.__all__) - listed == set()
+    listed = {entry.name for entry in ENTRIES}
+    assert [name for name in allocenv.__all__ if name not in listed and f"`{name}`" not in INTRODUCTION] == []
 
 
 @pytest.mark.slow
@@ -64,8 +38,22 @@ def test_the_reference_describes_every_argument_and_no_other():
     mismatches = {}
     for name, target in shown.items():
         arguments = set(inspect.signature(target).parameters) - {"self"}
-        described = described_arguments(target)
+        described = set(docstrings.entries(inspect.getdoc(target) or ""))
         extra = set() if inspect.isclass(target) else described - arguments  # a class may describe attributes too
         if wrong_names := (arguments - described) | extra:
             mismatches[name] = sorted(wrong_names)
+
     assert mismatches == {}
+
+
+@pytest.mark.slow
+def test_every_hyperparameter_of_ours_has_a_meaning():
+    tables = [TrainConfig, *(agent_class(agent).Params for agent in AGENTS if agent not in WITH_SB3_KEYS)]
+    assert [field.name for table in tables for field in fields(table) if field.name not in meanings(table)] == []
+
+
+def test_the_sections_of_a_docstring_become_lists():
+    docstring = "Do it.\n\nArgs:\n    a: one,\n        and more.\n    b: two.\n\nReturns:\n    A pair\n    of both."
+    markdown = "Do it.\n\nArgs:\n\n- `a`: one, and more.\n- `b`: two.\n\nReturns: A pair of both."
+
+    assert docstrings.as_markdown(docstring) == markdown

@@ -1,13 +1,12 @@
 """The online example packs as the plain rules do, and reproduces the published baselines."""
 
-import re
+import runpy
 
 import numpy as np
 import pytest
 
 import allocenv
 from allocenv.examples.bin_packing import BinPacking
-from tests.support.paths import DOCS
 
 
 def plain_packing(sizes, capacity, choose):
@@ -74,16 +73,16 @@ def test_a_view_that_does_not_know_the_end_is_the_same_in_a_longer_stream():
 
 
 @pytest.mark.long
-def test_the_pages_loop_packs_as_the_agent_does(tmp_path, monkeypatch, succeeds):
+def test_the_serving_loop_packs_as_the_agent_does(tmp_path, monkeypatch, succeeds):
     pytest.importorskip("onnxruntime")
     monkeypatch.chdir(tmp_path)
     settings = {"n_items": 30, "train.total_steps": 1, "train.n_eval_episodes": 2, "train.figures": False}
     run = allocenv.train("allocenv.examples.bin_packing:BinPacking/cma_es", overrides=settings, progress=False)
     succeeds("export", "onnx", run, "--out", "packing.onnx")
 
-    (code,) = re.findall(r"```python\n(.*?)```", (DOCS / "tutorials" / "bin_packing.md").read_text("utf-8"), re.S)
-    variables = {}
-    exec(code, variables)
+    succeeds("export", "example", "serve_packing")
+    script = runpy.run_path("serve_packing.py")
+    sizes = np.random.default_rng(0).integers(20, 101, 500)
 
-    results = allocenv.evaluate(BinPacking(), run, against=[], instances=[(variables["sizes"], 150)])
-    assert variables["n_used"] == results.rows[0].objective
+    results = allocenv.evaluate(BinPacking(), run, against=[], instances=[(sizes, script["CAPACITY"])])
+    assert script["pack"](sizes, "packing.onnx") == results.rows[0].objective

@@ -1,4 +1,4 @@
-"""The worked example makes valid schedules, and the rules' figures on its page hold."""
+"""The worked example makes valid schedules, and its heuristics keep their results."""
 
 import itertools
 
@@ -8,7 +8,6 @@ import pytest
 import allocenv
 from allocenv.examples.job_shop import RULES, JobShop
 from tests.support.notes import words
-from tests.support.paths import DOCS
 
 
 def checked_makespan(times, ends):
@@ -56,13 +55,12 @@ def test_a_folder_with_both_kinds_of_file_is_evaluated_and_its_other_files_are_n
 
 @pytest.mark.slow
 @pytest.mark.data
-def test_the_page_has_the_results_of_the_rules_on_brandimarte():
+def test_the_heuristics_have_their_known_makespans_on_brandimarte():
     table = allocenv.evaluate(JobShop(), instances=allocenv.data_file("job_shop/brandimarte")).to_pandas()
-    lines = (DOCS / "tutorials" / "job_shop.md").read_text("utf-8").splitlines()
 
-    for name in RULES:
-        (line,) = (line for line in lines if line.startswith(f"| `{name}` |"))
-        assert line.endswith(f"| {table.objective[name]:.1f} | {100 * table.gap[name]:.1f}% |")
+    textbook = {"shortest_time": 239.6, "fifo": 201.8, "most_operations": 199.3, "most_work": 196.5}
+    assert table.objective[list(RULES)].round(1).to_dict() == textbook | {"four_terms": 182.0, "may_wait": 181.0}
+    assert round(100 * table.gap["may_wait"], 1) == 9.7
 
 
 def test_a_classical_shop_is_read_in_the_layout_of_the_or_library(tmp_path):

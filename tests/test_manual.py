@@ -17,6 +17,7 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.engines import run_names
 from allocenv.evaluation.suite.tasks import VERSION
 from allocenv.problems.registry import REGISTRY
+from benchmarks.pages.contents import PAGES
 from tests.support.follow_pages import with_options
 from tests.support.paths import DOCS, ROOT
 
@@ -25,7 +26,7 @@ FILE_NAME = re.compile(r"# (\w+\.\w+)\n")
 LINK = re.compile(r"\]\((?!https?:)([^)#]*)#?([^)]*)\)")
 
 #: A page may use the runs and the files of those before it.
-GUIDES = ("train", "load", "evaluate", "monitor", "own_network", "benchmark")
+GUIDES = ("train", "load", "evaluate", "monitor", "benchmark")
 
 SHORT_TRAINING = {"train.total_steps": 64, "train.n_envs": 4, "train.n_eval_episodes": 2, "train.figures": False}
 SHORTER_COMMANDS = {
@@ -42,7 +43,8 @@ def run_command(line, succeeds):
 
 def follow(page, succeeds):
     variables = {}
-    for language, code in BLOCK.findall(page.read_text("utf-8")):
+    text, _, _ = page.read_text("utf-8").partition("## Deploy a policy")  # that follows the online tutorial
+    for language, code in BLOCK.findall(text):
         if name := FILE_NAME.match(code):
             Path(name[1]).write_text(code, encoding="utf-8")
         elif language == "python":
@@ -78,17 +80,12 @@ RUN_ELSEWHERE = {
     "docs/tutorials/getting_started.md": "../.ci/full",
     "docs/tutorials/own_problem.md": "agents/test_own_problem.py",
     "docs/tutorials/online.md": "evaluation/test_online_problems.py",
-    "docs/tutorials/bin_packing.md": "test_bin_packing.py",
     "docs/how_to/benchmark_files.md": "agents/test_own_problem.py",
-    "docs/how_to/fast_problems.md": "agents/test_own_problem.py",
     "docs/how_to/recorded_data.md": "test_own_instances.py",
-    "docs/how_to/deploy.md": "evaluation/test_online_problems.py",
-    "docs/how_to/second_cost.md": "test_second_cost.py",
     "docs/how_to/change_one_thing.md": "test_change_one_thing.py",
     "docs/reference/problems.md": "agents/test_own_problem.py",
     "docs/reference/environments.md": "test_manual.py",
-    "docs/results/storage.md": "test_manual.py",
-    "docs/results/vm.md": "test_manual.py",
+    "docs/tools/plan_vm.md": "test_manual.py",
     "docs/tools/allocator.md": "test_manual.py",
     "docs/tools/vote.md": "tools/voting/test_vote.py",
 }
@@ -99,7 +96,7 @@ def python_blocks(page):
 
 
 def test_every_page_with_python_has_a_test_that_runs_it():
-    pages = {page for page in [ROOT / "README.md", *DOCS.rglob("*.md")] if python_blocks(page)}
+    pages = {page for page in [ROOT / "README.md", *DOCS.rglob("*.md")] if python_blocks(page)} - PAGES.keys()
     guides = {DOCS / "how_to" / f"{name}.md" for name in GUIDES}
 
     assert pages - guides == {ROOT / page for page in RUN_ELSEWHERE}
@@ -108,10 +105,9 @@ def test_every_page_with_python_has_a_test_that_runs_it():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", ["storage", "vm"])
-def test_the_python_on_a_page_of_results_runs(name):
-    for code in python_blocks(DOCS / "results" / f"{name}.md"):
-        exec(code.replace("n_pms=1_000, max_moves=200", "n_pms=100, max_moves=10"), {})
+def test_the_python_on_dividing_a_cluster_runs():
+    (code,) = python_blocks(DOCS / "tools" / "plan_vm.md")
+    exec(code.replace("n_pms=1_000, max_moves=200", "n_pms=100, max_moves=10"), {})
 
 
 @pytest.mark.slow
@@ -166,8 +162,21 @@ def test_every_problem_has_the_modules_that_the_tour_names(problem):
 
 
 def test_the_pages_name_the_version_of_the_benchmark_that_its_tables_print():
-    assert f"defines version {VERSION}" in (DOCS / "reference" / "benchmark.md").read_text("utf-8")
+    assert f"defines version {VERSION}" in (DOCS / "how_to" / "benchmark.md").read_text("utf-8")
     assert f"on version {VERSION} of" in (DOCS / "results" / "leaderboard.md").read_text("utf-8")
+
+
+@pytest.mark.slow
+def test_the_manual_names_every_column_of_the_files_that_we_write(succeeds):
+    succeeds("evaluate", "budget", "--against", "naive", "--limit", 1, "--out", "evaluation")
+    succeeds("data", "generate", "budget", "--out", "log.csv")
+    succeeds("plan", "budget", "--input", "log.csv", "--out", "plan")
+
+    for file, page in {"evaluation/rows.csv": "reference/evaluation", "plan/allocation.csv": "tools/allocator"}.items():
+        header = Path(file).read_text("utf-8-sig").splitlines()[0]
+        columns = re.sub(r"metric_\w+", "metric_NAME", header).split(",")
+        text = (DOCS / f"{page}.md").read_text("utf-8")
+        assert [column for column in columns if f"`{column}`" not in text] == []
 
 
 def test_our_side_of_the_table_for_users_of_rl_zoo_exists(succeeds):

@@ -51,7 +51,8 @@ def test_outputs_are_small_and_free_of_paths_and_progress(path):
 @pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: path.stem)
 def test_only_public_names_are_used(path):
     names = set()
-    for node in ast.walk(ast.parse("\n".join("".join(cell["source"]) for cell in cells(path, "code")))):
+    lines = [line.rstrip("\n") for cell in cells(path, "code") for line in cell["source"]]
+    for node in ast.walk(ast.parse("\n".join(line for line in lines if not line.startswith("%%")))):
         if isinstance(node, ast.Import):
             names |= {alias.name for alias in node.names}
         elif isinstance(node, ast.ImportFrom):

@@ -1,6 +1,6 @@
-"""The pages' tables are those of the stored results, and today's code still gives these results.
+"""The manual's generated parts are up to date, and today's code still gives the results that they show.
 
-`python -m benchmarks.pages.tables` writes the tables; with `--rerun`, it computes the results again first.
+`python -m benchmarks.pages` writes them, and benchmarks/README.md says how to measure a result again.
 """
 
 import json
@@ -14,16 +14,12 @@ from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.problems.registry import REGISTRY
 from allocenv.problems.storage.instances.sources import find_trace
-from benchmarks.clusters import changing
 from benchmarks.leaderboard import run as leaderboard
-from benchmarks.pages import knapsack_claim, online_agents, overviews, readme_table, recorded_systems
-from benchmarks.pages.marks import ROOT, STORED, problem_pages, replace_table
-from benchmarks.pages.tables import stored_arguments, table_names, table_of
-from benchmarks.smollm import forecast
-from benchmarks.smollm import report as smollm
+from benchmarks.pages import basis, knapsack_claim, online_agents, readme_table, recorded_systems
+from benchmarks.pages.contents import BLOCKS, PAGES, generated_page, result_names
+from benchmarks.pages.marks import ROOT, STORED, marked_blocks, replace_table
+from benchmarks.pages.tables import problem_of, stored_arguments, table_names
 from tests.support.follow_pages import with_options
-
-PROBLEM_PAGES = "\n".join(page.read_text("utf-8") for page in problem_pages())
 
 #: For each table, options that reduce its command to one instance, one seed and a few cheap methods. `random` is
 #: not among them: its draws depend on the sizes of the arrays, which depend on the other instances.
@@ -41,6 +37,8 @@ SAMPLE_OPTIONS = {
     "missions-technicians": "--limit 1 --against two_stage,linear,hardest_first",
     "budget": "--limit 1 --against equal_8,value_per_token,two_stage,mopps,greso",
     "budget-boinf": "--limit 1 --against equal_8,value_per_token",
+    "budget-grpo": "--limit 1 --against equal_8,value_per_token",
+    "voting-curves": "--against self_consistency,index --seeds 1",
     "voting-instances": "--limit 1 --against self_consistency,index,two_stage",
 }
 TABLES_OF_REAL_DATA = (
@@ -52,31 +50,63 @@ TABLES_OF_REAL_DATA = (
     "missions-dcmrta",
     "missions-heteromrta",
     "budget-boinf",
+    "budget-grpo",
+    "voting-curves",
     "voting-instances",
 )
-
-
-def table_on_page(name):
-    """Return the text between the marks of a table."""
-    return PROBLEM_PAGES.partition(f"<!-- {name}:start -->\n")[2].partition(f"<!-- {name}:end -->")[0]
 
 
 def objectives(results):
     return {(row.method, row.instance, row.seed, row.limit): row.objective for row in results.rows}
 
 
-def test_every_table_has_its_results():
-    marked_names = re.findall(r"<!-- (\S+):start -->", PROBLEM_PAGES)
-
-    single_tables = [*forecast.tables(), online_agents.NAME, knapsack_claim.TABLE_NAME, changing.TABLE_NAME]
-    assert sorted(marked_names) == sorted([*table_names(), *smollm.tables(), *single_tables])
-    assert "vm-instances" in marked_names
+def test_every_block_stands_on_one_page():
+    assert sorted(name for name, _ in marked_blocks()) == sorted(BLOCKS)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", table_names())
-def test_a_table_is_what_its_results_give(name):
-    assert table_on_page(name) == table_of(name)
+def test_every_block_is_up_to_date():
+    def is_current(name, page):
+        return f"<!-- {name}:start -->\n{BLOCKS[name]()}<!-- {name}:end -->" in page.read_text("utf-8")
+
+    stale = [name for name, page in marked_blocks() if not is_current(name, page)]
+    assert stale == [], "run `python -m benchmarks.pages`"
+
+
+@pytest.mark.slow
+def test_every_generated_page_is_up_to_date():
+    stale = [page.name for page in PAGES if page.read_text("utf-8").split() != generated_page(page).split()]
+    assert stale == [], "run `python -m benchmarks.pages`"
+
+
+@pytest.mark.parametrize("name", result_names())
+def test_a_stored_result_rests_on_todays_environments_and_weights(name):
+    assert basis.changes_since(name) == [], "measure it again, as benchmarks/README.md describes"
+
+
+def test_an_old_id_or_other_weights_make_a_result_stale(tmp_path, monkeypatch):
+    file = tmp_path / "basis.json"
+    file.write_text("{}")
+    monkeypatch.setattr(basis, "BASIS_FILE", file)
+
+    basis.record_basis("result", "storage/migration")
+    assert basis.changes_since("result") == []
+
+    stored = json.loads(file.read_text())["result"]
+    stored["environments"] = [re.sub(r"\d+$", "0", name) for name in stored["environments"]]
+    stored["weights"]["storage_migration"] = "0" * 16
+    file.write_text(json.dumps({"result": stored}))
+    assert basis.changes_since("result") == ["StorageMigration-v0", "storage_migration"]
+
+
+@pytest.mark.slow
+def test_an_evaluation_knows_the_form_of_its_problem():
+    problems = {
+        "storage-real-migration": "storage/migration",
+        "task-members": "task/members",
+        "voting-curves": "voting",
+    }
+    assert {name: problem_of(name) for name in problems} == problems
 
 
 @pytest.mark.slow
@@ -95,16 +125,10 @@ def test_a_sample_of_a_table_can_be_recomputed(name, monkeypatch, tmp_path):
     assert recomputed == pytest.approx({key: stored[key] for key in recomputed}, rel=1e-9)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("problem", REGISTRY)
-def test_the_example_on_the_page_of_a_problem_runs(problem):
+def test_the_page_of_a_problem_names_its_present_environments(problem):
     page = (ROOT / "allocenv" / "problems" / problem / "README.md").read_text("utf-8")
-    example = re.findall(r"```python\n(.*?)```", page, re.S)[0]
-
-    variables = {}
-    exec(example, variables)
-
-    assert variables["env"].spec.id == f"allocenv/{REGISTRY[problem].env_name}"
+    assert set(re.findall(r"[A-Z]\w+-v\d+", page)) == set(REGISTRY[problem].environments)
 
 
 def test_the_front_page_names_the_environment_of_each_main_problem_and_no_outdated_one():
@@ -125,23 +149,6 @@ def test_a_table_replaces_only_the_text_between_its_marks(tmp_path):
         replace_table(page, "task", "new\n")
 
 
-@pytest.mark.slow
-def test_the_tables_of_the_benchmark_are_what_the_leaderboard_gives():
-    for (page, name), table in leaderboard.tables().items():
-        assert f"<!-- {name}:start -->\n{table}<!-- {name}:end -->" in page.read_text("utf-8")
-
-
-@pytest.mark.slow
-def test_the_overviews_are_what_the_stored_results_give():
-    for (page, name), table in overviews.tables().items():
-        assert f"<!-- {name}:start -->\n{table}<!-- {name}:end -->" in page.read_text("utf-8")
-
-
-def test_the_tables_of_the_recorded_systems_are_what_the_stored_figures_give():
-    for name, table in recorded_systems.tables().items():
-        assert f"<!-- {name}:start -->\n{table}<!-- {name}:end -->" in recorded_systems.PAGE.read_text("utf-8")
-
-
 @pytest.mark.data
 @pytest.mark.slow
 @pytest.mark.parametrize("name", recorded_systems.EVALUATIONS)
@@ -153,10 +160,6 @@ def test_the_best_heuristic_on_a_recorded_system_has_its_stored_result(name):
     results = allocenv.evaluate(problem, instances=instances, against=heuristic, params=params, limit=1)
 
     assert results.rows[0].objective == pytest.approx(figures["methods"][heuristic]["costs"][0])
-
-
-def test_the_table_of_the_online_agents_is_what_the_stored_figures_give():
-    assert table_on_page(online_agents.NAME) == online_agents.table()
 
 
 @pytest.mark.data
@@ -175,11 +178,6 @@ def test_an_online_agent_has_its_stored_result_on_the_shortest_disk(method):
     assert latencies_us == pytest.approx(figures["latencies_us"]["harmonia"][method][index], rel=0.05)
 
 
-def test_the_tables_of_the_readme_are_what_the_stored_figures_give():
-    for (page, name), table in readme_table.tables().items():
-        assert f"<!-- {name}:start -->\n{table}<!-- {name}:end -->" in page.read_text("utf-8")
-
-
 @pytest.mark.parametrize(
     ("interval", "text"),
     [((-0.4, -0.9, 0.1), "tie"), ((3, -4, 10), "3.0% ± 7.0 worse*"), ((-0.5, -0.7, -0.3), "0.5% ± 0.2 better")],
@@ -190,17 +188,12 @@ def test_the_readme_says_tie_only_where_the_data_shows_one(interval, text):
 
 @pytest.mark.data
 @pytest.mark.slow
-def test_the_task_agents_earn_what_their_page_says_on_the_published_instance():
+def test_the_task_agents_keep_their_results_on_the_published_instance():
     agents = {name: name for name in ("task_preassign_sac", "task_preassign")}
     results = allocenv.evaluate("task", agents, against="round_genetic", instances="published", mode="paper")
 
-    on_page = {"task_preassign_sac": 49.5, "task_preassign": 66.5, "round_genetic": 60.0}
-    assert all(f" {value}" in PROBLEM_PAGES for value in on_page.values())
-    assert results.to_pandas().objective[list(on_page)].to_dict() == pytest.approx(on_page, rel=0.05)
-
-
-def test_the_table_of_knapsack_rls_claim_is_what_the_stored_figures_give():
-    assert table_on_page(knapsack_claim.TABLE_NAME) == knapsack_claim.table()
+    known = {"task_preassign_sac": 49.5, "task_preassign": 66.5, "round_genetic": 60.0}
+    assert results.to_pandas().objective[list(known)].to_dict() == pytest.approx(known, rel=0.05)
 
 
 @pytest.mark.data

@@ -8,15 +8,14 @@ import pytest
 from allocenv.core.reporting.statistics import Interval, difference_interval
 from allocenv.evaluation.files.result_files import read_results
 from benchmarks.clusters import changing
-from benchmarks.pages import knapsack_claim, online_agents, readme_table, recorded_systems
-from benchmarks.pages.marks import STORED
+from benchmarks.pages import knapsack_claim, online_agents, readme_table, recorded_systems, scarce_fleet
+from benchmarks.pages.marks import ROOT, STORED
 from benchmarks.smollm import forecast
 from benchmarks.smollm import report as smollm
 from benchmarks.smollm.runs import MAIN_RATE, STORED_RUNS, read_runs
 from benchmarks.smollm.trials import FORECASTS
 
-README = readme_table.README.read_text("utf-8")
-OVERVIEW = readme_table.RESULTS_PAGE.read_text("utf-8")
+README = (ROOT / "README.md").read_text("utf-8")
 
 
 def mean_objectives(name):
@@ -61,11 +60,11 @@ def test_a_heuristic_beats_both_agents_on_the_language_model():
     assert difference_interval(equal_groups - agent).low > 0
 
 
-def test_the_simulation_predicted_the_signs_for_twelve_methods():
-    pairs = [(predicted.points, forecast.real_gain(sampler)[0].mean) for sampler, predicted in FORECASTS.items()]
+def test_eleven_of_the_twelve_forecast_samplers_lost():
+    has_lost = [forecast.real_gain(sampler)[0].mean < 0 for sampler in FORECASTS]
 
-    assert [simulated * real > 0 for simulated, real in pairs] == [True] * 12
-    assert "twelve new methods" in README
+    assert (sum(has_lost), len(has_lost)) == (11, 12)
+    assert "Eleven of the twelve lost" in (ROOT / "docs" / "results" / "budget.md").read_text("utf-8")
 
 
 def test_the_agent_leads_planning_anew_on_a_changing_cluster():
@@ -95,8 +94,7 @@ def test_given_idle_time_our_methods_halve_the_latency_of_the_caching_rules(meth
 def test_the_task_paper_beats_the_genetic_algorithm_only_with_our_changes():
     earned = mean_objectives("task-members")
 
-    assert earned["preassign_sac"] < earned["round_genetic"]
-    assert f"earns {earned['preassign'] / earned['round_genetic'] - 1:.0%} more than the genetic algorithm" in OVERVIEW
+    assert earned["preassign_sac"] < earned["greedy"] < earned["round_genetic"] < earned["preassign"]
 
 
 def test_knapsack_rl_gets_more_useful_rollouts_but_no_higher_accuracy():
@@ -114,3 +112,17 @@ def test_retrying_gains_two_points_of_accuracy():
 
     assert points.low > 0
     assert round(points.mean) == 2
+
+
+def test_matching_beats_the_agent_with_a_scarce_fleet():
+    rows = json.loads(scarce_fleet.ROWS_FILE.read_text("utf-8"))
+    verdicts = [net_value.split()[-1] for _, method, *_, net_value in rows if method == "pretrained"]
+
+    assert verdicts == ["worse"] * len(scarce_fleet.KINDS)
+
+
+def test_the_index_needs_half_of_the_tokens():
+    rows = read_results(STORED / "voting-curves").rows
+    ratios = [row.metrics["token_ratio"] for row in rows if row.method == "index"]
+
+    assert np.mean(ratios) == pytest.approx(0.5, abs=0.03)

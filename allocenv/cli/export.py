@@ -31,6 +31,17 @@ EXAMPLE_PROBLEMS = {
     "servers": "Servers",
 }
 
+#: The command that tries each of the manual's longer listings, by the name of its module there.
+LISTINGS = {
+    "assignment": "allocenv train {module}:Assignment",
+    "two_ahead": "allocenv check {module}:Knapsack",
+    "batched": "allocenv check {module}:GraphPacking",
+    "knapsack": "allocenv check {module}:Knapsack",
+    "service": "allocenv train {module}:Service/cma_es",
+    "find_price": "python {module}.py",
+    "serve_packing": "python {module}.py",
+}
+
 EXAMPLES = {
     "ppo": Example(
         "allocenv.examples", "single_file_ppo.py", "single_file_ppo.py", "allocenv benchmark {module}:train --quick"
@@ -51,6 +62,7 @@ EXAMPLES = {
         name: Example("allocenv.examples", f"{name}.py", f"{name}.py", f"allocenv train {{module}}:{class_name}")
         for name, class_name in EXAMPLE_PROBLEMS.items()
     },
+    **{name: Example("allocenv.examples", f"{name}.py", f"{name}.py", command) for name, command in LISTINGS.items()},
 }
 
 
@@ -102,7 +114,8 @@ def export_example(
         typer.Argument(
             help="ppo: PPO in a single file. network, graph_network: the tree or graph network. "
             "tardiness, job_shop: an offline problem. "
-            "admission, lot_sizing, inventory, bin_packing, servers: an online one."
+            "admission, lot_sizing, inventory, bin_packing, servers: an online one. "
+            f"{', '.join(LISTINGS)}: the files of the how-to guides."
         ),
     ] = "ppo",
     out: Annotated[Path | None, typer.Option(help="The file to write.")] = None,

@@ -1,4 +1,4 @@
-"""Measure how many more GPUs new pods get after a plan, and print the tables of docs/results/vm.md.
+"""Measure how many more GPUs new pods get after a plan, and print a table.
 
     python -m benchmarks.clusters.admitted_gpus
 

@@ -33,11 +33,11 @@ from allocenv.problems.vm.readers.bytedance import write_bytedance
 from allocenv.problems.vm.solvers.large.divide_and_conquer import Divided
 from allocenv.utils.display.plotting import to_png
 from allocenv.utils.files.io import write_atomically
-from benchmarks.pages.marks import ROOT
+from benchmarks.pages.marks import STORED
 
 T = TypeVar("T")
 
-PICTURE = ROOT / "docs" / "pictures" / "large_clusters.png"
+PICTURE = STORED / "large_clusters.png"
 SIZES = (1_000, 3_000, 10_000, 50_000)
 MAX_UNDIVIDED_SIZE = 10_000  # 50,000 machines would take a quarter of an hour
 PMS_PER_MOVE = 5

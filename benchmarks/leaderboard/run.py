@@ -1,6 +1,6 @@
-"""Run the published algorithms on the benchmark, and write the leaderboard into the package and the pages.
+"""Run the published algorithms on the benchmark, and write the leaderboard into the package.
 
-python -m benchmarks.leaderboard.run                  # write the pages from the stored runs, and list the stale cells
+python -m benchmarks.leaderboard.run                  # draw the pictures from the stored runs, and list the stale cells
 python -m benchmarks.leaderboard.run FOLDER           # first repeat the stale cells; this needs the real data
 python -m benchmarks.leaderboard.run FOLDER --probe   # repeat one run of each algorithm, to see that all still hold
 
@@ -15,7 +15,7 @@ from pathlib import Path
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.files import leaderboard_records
 from allocenv.evaluation.suite.scoring.results import BenchmarkResults
-from allocenv.evaluation.suite.scoring.tables import NO_VALUE, markdown_results
+from allocenv.evaluation.suite.scoring.tables import NO_VALUE, OBJECTIVES_TITLE, objectives_grid
 from allocenv.evaluation.suite.task import SYNTHETIC
 from allocenv.evaluation.suite.tasks import TASKS, choose_tasks
 from allocenv.evaluation.tables.text import markdown_grid
@@ -23,14 +23,11 @@ from allocenv.utils.code.provenance import provenance
 from allocenv.utils.display.plotting import to_png
 from allocenv.utils.files.io import write_atomically
 from benchmarks.leaderboard.cells import ALGORITHMS, Board, fresh_seeds, run_cell
-from benchmarks.pages import overviews
-from benchmarks.pages.marks import ROOT, replace_table
+from benchmarks.pages.marks import ROOT
 
 N_SEEDS = 5
 PROBE_TOLERANCE = 0.03  # beyond the range of a cell's seeds, since another processor trains as another seed would
 
-LEADERBOARD_PAGE = ROOT / "docs" / "results" / "leaderboard.md"
-TASKS_PAGE = ROOT / "docs" / "reference" / "benchmark.md"
 PICTURES = ROOT / "docs" / "pictures"
 
 
@@ -70,16 +67,21 @@ def stored_results() -> BenchmarkResults:
     return BenchmarkResults(TASKS, leaderboard_records(TASKS))
 
 
-def tables() -> dict[tuple[Path, str], str]:
-    """Return each table by its page and the name of its marks."""
-    results = stored_results()
-    machine = " and ".join(sorted({cell.machine for cell in Board.read().cells}))
-    footer = f"Written by `python -m benchmarks.leaderboard.run`; {machine}."
+def tasks_page() -> str:
+    """Return a Markdown page with the test sets and the baselines of each task."""
+    objectives = objectives_grid(stored_results())
+    assert objectives is not None
 
-    return {
-        (LEADERBOARD_PAGE, "leaderboard"): f"{markdown_results(results)}\n{footer}\n",
-        (TASKS_PAGE, "tasks"): _tasks_table(),
-    }
+    paragraphs = [
+        "# The benchmark's tasks",
+        "The last column is the distance between the two methods that set [the scale](../how_to/benchmark.md), "
+        "in standard errors.",
+        _tasks_table(),
+        "## The objectives behind the scores",
+        f"{OBJECTIVES_TITLE}.",
+        markdown_grid(*objectives),
+    ]
+    return "\n\n".join(paragraphs) + "\n"
 
 
 def _tasks_table() -> str:
@@ -93,7 +95,7 @@ def _tasks_table() -> str:
             methods = [task.naive, task.rule_on(track), task.search or NO_VALUE, task.oracle or NO_VALUE]
             distance = f"{stored_anchors()[task.name][track].standard_errors:.0f} s.e."
             rows.append([*training, test_set.origin, str(test_set.size), *methods, distance])
-    return markdown_grid(headers, rows).replace("---:", "---") + "\n"
+    return markdown_grid(headers, rows).replace("---:", "---")
 
 
 def main() -> None:
@@ -118,10 +120,6 @@ def main() -> None:
     board.write()
     for (algorithm, task), reasons in board.to_run().items():
         print(f"Stale: {algorithm} on {task} ({', '.join(reasons)})")
-
-    for (page, name), table in tables().items():
-        replace_table(page, name, table)
-    overviews.main()
 
     results = stored_results()
     figures = {"benchmark": results.figure(), "curves": results.curves_figure()}

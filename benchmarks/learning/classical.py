@@ -1,9 +1,9 @@
-"""Train the defaults on each classical problem, and write their page of results.
+"""Train the defaults on each classical problem, and print a table of the results.
 
     python -m benchmarks.learning.classical FOLDER [--problems NAME...] [--commit HASH]
 
 Each training is `allocenv train PROBLEM --seed SEED`, with fresh seeds from the commit. Finished ones in FOLDER are not
-repeated. Without a FOLDER, the page is written from the stored results.
+repeated. Without a FOLDER, it is printed from the stored results.
 """
 
 import argparse
@@ -28,9 +28,8 @@ from allocenv.problems.registry import make_problem, solvers_of
 from allocenv.utils.code.provenance import machine, provenance
 from allocenv.utils.files.io import read_json_object, write_atomically
 from benchmarks.leaderboard.cells import fresh_seeds
-from benchmarks.pages.marks import ROOT, STORED, replace_table
+from benchmarks.pages.marks import STORED
 
-PAGE = ROOT / "docs" / "results" / "classical.md"
 RESULTS_FILE = STORED / "classical.json"
 LEARNERS = ("two_stage", "cma_es")
 CONTROLS = ("random", "untrained")
@@ -122,8 +121,8 @@ def untrained_twin(run: Path) -> TrainedAgent:
     return TrainedAgent(config, agent.weights(), "untrained")
 
 
-def write_page() -> None:
-    """Write a table with a row for each problem, and one with the figures of each seed."""
+def print_tables() -> None:
+    """Print a table with a row for each problem, and one with the figures of each seed."""
     stored = read_json_object(RESULTS_FILE)
     problem_rows, seed_rows = [], []
     for name in filter(stored.__contains__, CASES):
@@ -139,8 +138,8 @@ def write_page() -> None:
     origins = sorted({f"commit {result['commit'][:8]}, {result['machine']}" for result in stored.values()})
     footer = f"Written by `python -m benchmarks.learning.classical`; {' and '.join(origins)}."
     headers = ["problem", "best heuristic", "selected run", *LEARNERS, OPTIMUM, *CONTROLS]
-    replace_table(PAGE, "classical", f"{markdown_grid(headers, problem_rows)}\n\n{footer}\n")
-    replace_table(PAGE, "seeds", markdown_grid(["problem", "first seed", *LEARNERS], seed_rows) + "\n")
+    print(f"{markdown_grid(headers, problem_rows)}\n\n{footer}\n")
+    print(markdown_grid(["problem", "first seed", *LEARNERS], seed_rows) + "\n")
 
 
 def _by_seed(result: dict[str, Any], learner: str) -> str:
@@ -165,7 +164,7 @@ def main() -> None:
         stored = read_json_object(RESULTS_FILE) | {name: result}
         write_atomically(RESULTS_FILE, json.dumps(stored, indent=1) + "\n")
 
-    write_page()
+    print_tables()
 
 
 if __name__ == "__main__":

@@ -2,7 +2,7 @@
 
     python -m benchmarks.learning.formula FOLDER [--commit HASH]
 
-It writes the last table of docs/results/classical.md, with fresh seeds from the commit. FOLDER keeps the runs and each
+It prints a table, with fresh seeds from the commit. FOLDER keeps the runs and each
 finished row, so the same command continues after a stop.
 """
 
@@ -17,8 +17,7 @@ from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.code.provenance import machine, provenance
 from allocenv.utils.files.io import read_text, write_atomically
 from benchmarks.leaderboard.cells import fresh_seeds
-from benchmarks.learning.classical import CASES, PAGE, Case, in_words, mean_and_margin, percentages
-from benchmarks.pages.marks import replace_table
+from benchmarks.learning.classical import CASES, Case, in_words, mean_and_margin, percentages
 
 N_LARGER_INSTANCES = 20
 
@@ -88,7 +87,7 @@ def main() -> None:
 
     table = markdown_grid(["problem", "at the trained size", "larger size", "at that size"], rows)
     origin = f"seeds from {fresh_seeds(arguments.commit, 1)[0]}, commit {arguments.commit[:8]}, {machine()}"
-    replace_table(PAGE, "formula", f"{table}\n\nWritten by `python -m benchmarks.learning.formula`; {origin}.\n")
+    print(f"{table}\n\nWritten by `python -m benchmarks.learning.formula`; {origin}.\n")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Run `allocenv train PROBLEM --input DATA` on public data, and write the table of docs/how_to/recorded_data.md.
+"""Run `allocenv train PROBLEM --input DATA` on public data, and print a table of the results.
 
     python -m benchmarks.learning.own_data FOLDER [--commit HASH]
 
@@ -22,9 +22,7 @@ from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.code.provenance import machine, provenance
 from allocenv.utils.files.io import read_text, write_atomically
 from benchmarks.leaderboard.cells import fresh_seeds
-from benchmarks.pages.marks import ROOT, replace_table
 
-PAGE = ROOT / "docs" / "how_to" / "recorded_data.md"
 N_SEEDS = 3
 DEVICES = {"devices": "H,L_SSD", "assumed_interval_ms": 5.0}
 
@@ -88,7 +86,7 @@ def main() -> None:
 
     table = markdown_grid(["data", "heuristic", "pretrained", "fine-tuned", "against pretrained"], rows)
     origin = f"seeds from {seed}, commit {arguments.commit[:8]}, {machine()}"
-    replace_table(PAGE, "own_data", f"{table}\n\nWritten by `python -m benchmarks.learning.own_data`; {origin}.\n")
+    print(f"{table}\n\nWritten by `python -m benchmarks.learning.own_data`; {origin}.\n")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Train the pre-assign agent and its ablations, and print the tables of docs/results/task.md.
+"""Train the pre-assign agent and its ablations, and print their tables.
 
     python -m benchmarks.learning.preassign FOLDER [TABLE...]
 

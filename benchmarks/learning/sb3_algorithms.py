@@ -1,4 +1,4 @@
-"""Train A2C, DQN and plain PPO once on each of the four problems, and write the table of docs/results/sb3.md.
+"""Train A2C, DQN and plain PPO once on each of the four problems, and write benchmarks/results/sb3.md.
 
     python -m benchmarks.learning.sb3_algorithms FOLDER [STEPS]
 
@@ -14,16 +14,17 @@ import allocenv
 from allocenv.core.reporting.differences import format_objective
 from allocenv.evaluation.tables.overview import difference_text, overview_rows
 from allocenv.evaluation.tables.trainings import decisions_of
-from allocenv.utils.code.provenance import library_version, machine
+from allocenv.utils.code.provenance import machine
 from allocenv.utils.display.escaping import markdown_text
 from allocenv.utils.errors import is_bug, one_line
 from allocenv.utils.files.io import write_atomically
-from benchmarks.pages.marks import ROOT, replace_table
+from benchmarks.pages.basis import record_basis
+from benchmarks.pages.marks import STORED
 
 PROBLEMS = ("vm", "storage", "task", "budget")
 AGENTS = ("a2c", "dqn", "ppo")
 COMMAND = "python -m benchmarks.learning.sb3_algorithms FOLDER"
-PAGE = ROOT / "docs" / "results" / "sb3.md"
+RESULTS_FILE = STORED / "sb3.md"
 
 HEADER = (
     "| problem | agent | decisions | objective | heuristic | vs. heuristic |\n"
@@ -72,7 +73,9 @@ def main(folder: Path, steps: int | None) -> None:
 
     print(table)
     if steps is None:
-        replace_table(PAGE, "sb3", f"{table}\nVersion {library_version()}: `{COMMAND}`; {machine()}.\n")
+        write_atomically(RESULTS_FILE, f"{table}\n`{COMMAND}`; {machine()}.\n")
+        for problem in PROBLEMS:
+            record_basis(f"sb3/{problem}", problem, uses_pretrained=False)
 
 
 if __name__ == "__main__":

@@ -31,7 +31,7 @@ from allocenv.utils.code.provenance import provenance
 from allocenv.utils.display.plotting import to_png
 from allocenv.utils.files.io import read_json_object, write_atomically
 from benchmarks.leaderboard.cells import TASKS_BY_NAME, fresh_seeds, run_cell
-from benchmarks.leaderboard.run import PICTURES, stored_results
+from benchmarks.leaderboard.run import stored_results
 from benchmarks.pages.marks import STORED
 
 AGENT = "two_stage"
@@ -161,7 +161,7 @@ def main() -> None:
 
     for task in arguments.names:
         store_scores(task, arguments.what, factor, arguments.seeds, arguments.out, arguments.processes)
-    write_atomically(PICTURES / "scaling.png", to_png(figure()))
+    write_atomically(STORED / "scaling.png", to_png(figure()))
 
 
 if __name__ == "__main__":

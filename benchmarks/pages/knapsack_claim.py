@@ -1,10 +1,8 @@
 """Measure Knapsack RL by its paper's own claim: 20 to 40% more effective gradients than equal groups of 8.
 
-python -m benchmarks.pages.knapsack_claim          # write the table from the stored figures
-python -m benchmarks.pages.knapsack_claim --rerun  # first evaluate again; this needs the real data
+python -m benchmarks.pages.knapsack_claim    # this needs the real data
 """
 
-import argparse
 import json
 from typing import Any
 
@@ -15,9 +13,9 @@ from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.statistics import mean_interval
 from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.files.io import write_atomically
-from benchmarks.pages.marks import STORED, page_of, replace_table
+from benchmarks.pages.basis import record_basis
+from benchmarks.pages.marks import STORED
 
-TABLE_NAME = "knapsack-claim"
 FIGURES_FILE = STORED / "knapsack_claim.json"
 
 METHOD = "knapsack_rl"
@@ -73,24 +71,17 @@ def table() -> str:
         rows.append([title, *shares, difference(figures, "effective_gradients"), difference(figures, "value")])
 
     sizes = {name: len(figures[METHOD]["value"]) for name, figures in stored.items()}
-    n_equal = np.equal(*(stored["synthetic"][method]["value"] for method in (METHOD, BASELINE))).sum()
     footer = (
-        "`python -m benchmarks.pages.knapsack_claim --rerun`. The second and third columns are the effective "
-        f"gradients. ± is the paired 95% confidence interval over {sizes['grpo']} pools that are simulated from real "
-        f"data, and {sizes['synthetic']} synthetic pools. In {n_equal} of "
-        "the synthetic pools, the two methods have exactly the same result."
+        f"`python -m benchmarks.pages.knapsack_claim`; {sizes['grpo']} pools of `grpo`, and {sizes['synthetic']} "
+        "synthetic ones. The percentages are effective gradients."
     )
     headers = ["measured on", f"{BASELINE} %", f"{METHOD} %", "difference", "difference in value"]
     return f"{markdown_grid(headers, rows)}\n\n{footer}\n"
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--rerun", action="store_true", help="evaluate the methods again")
-
-    if parser.parse_args().rerun:
-        write_atomically(FIGURES_FILE, json.dumps({name: measure(name) for name in EVALUATIONS}) + "\n")
-    replace_table(page_of(TABLE_NAME), TABLE_NAME, table())
+    write_atomically(FIGURES_FILE, json.dumps({name: measure(name) for name in EVALUATIONS}) + "\n")
+    record_basis("knapsack_claim", "budget", uses_pretrained=False)
 
 
 if __name__ == "__main__":

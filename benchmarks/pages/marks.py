@@ -1,4 +1,4 @@
-"""Where the pages and the stored results are, and how a table gets into its page."""
+"""Where the pages and the stored results are, and how a generated block gets into its page."""
 
 import re
 from pathlib import Path
@@ -7,26 +7,17 @@ from allocenv.utils.files.io import write_atomically
 
 ROOT = Path(__file__).parents[2]
 STORED = ROOT / "benchmarks" / "results"
-START_MARK = re.compile(r"<!-- (\S+):start -->")
+START_MARK = re.compile(r"^<!-- (\S+):start -->$", re.MULTILINE)
 
 
-def problem_pages() -> list[Path]:
-    """Return the page of each problem, and the pages of their further results."""
-    pages = sorted(ROOT.glob("allocenv/problems/*/README.md"))
-    return [*pages, *(ROOT / "docs" / "results" / f"{page.parent.name}.md" for page in pages)]
+def manual_pages() -> list[Path]:
+    """Return every page of the manual."""
+    return sorted([ROOT / "README.md", *ROOT.glob("docs/**/*.md"), *ROOT.glob("allocenv/problems/**/README.md")])
 
 
-def pages_of_tables() -> dict[str, Path]:
-    """Return the page of each table, by the name in its marks."""
-    return {name: page for page in problem_pages() for name in START_MARK.findall(page.read_text(encoding="utf-8"))}
-
-
-def page_of(name: str) -> Path:
-    """Return the page that holds the marks of a table. Raises ValueError if none does."""
-    pages = pages_of_tables()
-    if name not in pages:
-        raise ValueError(f"Expected <!-- {name}:start --> in a problem's README.md or in docs/results/; none has it.")
-    return pages[name]
+def marked_blocks() -> list[tuple[str, Path]]:
+    """Return the name and the page of each block between marks."""
+    return [(name, page) for page in manual_pages() for name in START_MARK.findall(page.read_text(encoding="utf-8"))]
 
 
 def replace_table(page: Path, name: str, table: str) -> None:
@@ -40,3 +31,9 @@ def replace_table(page: Path, name: str, table: str) -> None:
 
     _, _, after = rest.partition(end)
     write_atomically(page, f"{before}{start}\n{table}{end}{after}")
+
+
+def table_rows(file: Path) -> list[list[str]]:
+    """Return the cells of every row of a file's Markdown tables, headers included."""
+    lines = [line for line in file.read_text(encoding="utf-8").splitlines() if line.startswith("|")]
+    return [[cell.strip() for cell in line.strip("|").split("|")] for line in lines if "---" not in line]

@@ -1,7 +1,6 @@
-"""Write the table of storage's online agents, each paper's agent in that paper's setting.
+"""Measure storage's online agents, each paper's agent in that paper's setting. This needs the real data.
 
-python -m benchmarks.pages.online_agents               # write it from the stored figures
-python -m benchmarks.pages.online_agents --rerun SEED  # first measure again, with three seeds; this needs the real data
+python -m benchmarks.pages.online_agents SEED
 """
 
 import argparse
@@ -23,9 +22,9 @@ from allocenv.problems.storage.solvers.online import ONLINE_LEARNERS, make_harmo
 from allocenv.problems.storage.solvers.registry import POLICIES, PREFETCHING_POLICIES
 from allocenv.problems.storage.solvers.replay import ReplayPolicy
 from allocenv.utils.files.io import write_atomically
-from benchmarks.pages.marks import STORED, page_of, replace_table
+from benchmarks.pages.basis import record_basis
+from benchmarks.pages.marks import STORED
 
-NAME = "online-agents"
 FIGURES_FILE = STORED / "online_agents.json"
 
 N_DISKS = 6
@@ -129,23 +128,20 @@ def table() -> str:
     first_seed = stored_figures()["first_seed"]
     columns = ["untrained" if method.endswith("untrained") else method for method in COLUMNS]
     footer = (
-        f"`python -m benchmarks.pages.online_agents --rerun {first_seed}`; six_disks; real data; geometric means of "
-        f"the latency relative to `slow_only`, lower is better; seeds {first_seed} to {first_seed + N_SEEDS - 1}. "
-        "A column `untrained` is the agent to its left, with learning switched off. In brackets is the 95% "
-        "confidence interval over the disks. With the hard disk L, each trace is slowed down until that disk alone "
-        f"would be at most {MAX_DISK_LOAD:.0%} busy."
+        f"`python -m benchmarks.pages.online_agents {first_seed}`. The figures are latencies relative to `slow_only` "
+        f"↓, as geometric means over the set `six_disks` and {N_SEEDS} seeds. A column `untrained` is the agent to "
+        f"its left without learning. With L, each trace is slowed until that disk alone is at most {MAX_DISK_LOAD:.0%} "
+        "busy."
     )
     return f"{markdown_grid(['setting', 'devices', *columns, 'page_value / heat'], rows)}\n\n{footer}\n"
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--rerun", type=int, metavar="SEED", help="measure again, with this seed and the next two")
-    arguments = parser.parse_args()
+    parser.add_argument("seed", type=int, help=f"the first of {N_SEEDS} seeds")
 
-    if arguments.rerun is not None:
-        rerun(arguments.rerun)
-    replace_table(page_of(NAME), NAME, table())
+    rerun(parser.parse_args().seed)
+    record_basis("online_agents", "storage", "storage/migration", uses_pretrained=False)
 
 
 if __name__ == "__main__":

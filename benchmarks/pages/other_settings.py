@@ -1,7 +1,6 @@
-"""Write the table of each pretrained agent against the best heuristic, in a grid of settings.
+"""Measure each pretrained agent against the best heuristic, in a grid of settings. All grids take ten minutes.
 
-python -m benchmarks.pages.other_settings                    # from the stored figures
-python -m benchmarks.pages.other_settings --rerun [GRID...]  # measure again first, in about ten minutes
+python -m benchmarks.pages.other_settings [GRID...]
 """
 
 import argparse
@@ -21,10 +20,9 @@ from allocenv.evaluation.inputs.baselines import unsuited_agent
 from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.problems.registry import spec_of
 from allocenv.utils.files.io import write_atomically
-from benchmarks.pages.marks import ROOT, STORED, replace_table
+from benchmarks.pages.basis import record_basis
+from benchmarks.pages.marks import STORED
 
-TABLE_NAME = "other_settings"
-PAGE = ROOT / "docs" / "results" / "other_settings.md"
 STORED_FILE = STORED / "other_settings.json"
 
 HEADERS = ["problem", "setting", "best heuristic", "first agent", "second agent"]
@@ -202,31 +200,49 @@ def _rows_of(grid: Grid, outcomes: Mapping[str, Outcome]) -> Iterator[list[str]]
         yield ["", label, outcomes[label]["heuristic"], *(cells.get(agent, "") for agent in agents)]
 
 
-def table() -> str:
-    """Return the Markdown table, with its footer."""
+def grid_page() -> str:
+    """Return a Markdown page with every setting."""
     outcomes = stored_outcomes()
     rows = [row for name, grid in GRIDS.items() for row in _rows_of(grid, outcomes[name])]
     footer = (
-        "`python -m benchmarks.pages.other_settings --rerun`; each agent's lead over the best heuristic in percent, on "
+        "`python -m benchmarks.pages.other_settings`; each agent's lead over the best heuristic in percent, on "
         "synthetic test instances; ± is the paired 95% confidence interval. † The first agent never saw this setting "
         "in training. ( ) The agent plays here only if you ask for it. – It cannot play here."
     )
-    return f"{markdown_grid(HEADERS, rows)}\n\n{footer}\n"
+    return f"# The pretrained agents in other settings\n\n{markdown_grid(HEADERS, rows)}\n\n{footer}\n"
+
+
+def summary_table() -> str:
+    """Return a row for each grid, over the settings in which a default table has a pretrained agent."""
+    rows = []
+    for name, grid in GRIDS.items():
+        outcomes = stored_outcomes()[name]
+        leads = {
+            label.removesuffix(" †"): outcomes[label]["leads"][agent]
+            for label, params in grid.settings()
+            if (agent := default_agent(grid, params)) in outcomes[label]["leads"]
+        }
+        if leads:
+            worst, *_, best = sorted(leads, key=leads.__getitem__)
+            cells = ["{:+.1f} ± {:.1f}, with {}".format(*leads[label], label) for label in (worst, best)]
+            rows.append([grid.problem, str(len(leads)), *cells])
+
+    table = markdown_grid(["problem", "settings", "at its worst", "at its best"], rows)
+    return f"{table}\n\n`python -m benchmarks.pages.other_settings`; synthetic test instances.\n"
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--rerun", nargs="*", choices=GRIDS, metavar="GRID", help=f"{', '.join(GRIDS)}; default: all")
-    names = parser.parse_args().rerun
+    parser.add_argument("grids", nargs="*", metavar="GRID", help=f"{', '.join(GRIDS)}; default: all")
 
-    for name in [] if names is None else names or GRIDS:
+    for name in parser.parse_args().grids or GRIDS:
         outcomes = {}
         for label, params in GRIDS[name].settings():
             outcomes[label] = measure(GRIDS[name], params)
             print(f"{name}, {label}: {outcomes[label]}", flush=True)
         write_atomically(STORED_FILE, json.dumps(stored_outcomes() | {name: outcomes}, ensure_ascii=False) + "\n")
 
-    replace_table(PAGE, TABLE_NAME, table())
+        record_basis(f"other_settings/{name}", GRIDS[name].problem)
 
 
 if __name__ == "__main__":

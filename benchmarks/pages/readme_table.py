@@ -1,7 +1,6 @@
-"""Write the README's results, and their longer form on the first page of results.
+"""Train and evaluate the default configs, for the README's table. All problems take over an hour.
 
-python -m benchmarks.pages.readme_table                      # write them from the stored figures
-python -m benchmarks.pages.readme_table FOLDER [PROBLEM...]  # first train and evaluate, for over an hour
+python -m benchmarks.pages.readme_table FOLDER [PROBLEM...]
 
 The runs have the default configs and fresh seeds. A run that is already in the folder is not repeated.
 With `--agent`, only that agent is measured again, on the stored seeds.
@@ -19,19 +18,16 @@ from allocenv.core.reporting.decimals import format_number
 from allocenv.core.reporting.differences import NOT_SIGNIFICANT, format_difference
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.reporting.statistics import Interval
-from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.summary import best_rule, summarize, values_by_run
 from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.code.provenance import provenance
 from allocenv.utils.files.io import write_atomically
 from benchmarks.leaderboard.cells import fresh_seeds
-from benchmarks.pages.marks import ROOT, STORED, replace_table
+from benchmarks.pages.basis import record_basis
+from benchmarks.pages.marks import STORED
 
-README = ROOT / "README.md"
-RESULTS_PAGE = ROOT / "docs" / "results" / "README.md"
 FIGURES_FILE = STORED / "readme.json"
 N_SEEDS = {"two_stage": 5, "maskable_ppo": 3}
-AGENTS = (*N_SEEDS, kinds.PRETRAINED)
 MAX_TIE = 0.01  # a difference is a tie only if its interval rules out this share of the heuristic's result
 
 
@@ -85,15 +81,6 @@ def with_agent_measured(figures: dict[str, Any], agent: str, new_figures: dict[s
     return figures | by_method | {f"commit of {agent}": new_figures["commit"]}
 
 
-def tables() -> dict[tuple[Path, str], str]:
-    """Return each table by its page and the name of its marks."""
-    stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))
-    return {
-        (README, "results"): _short_table(stored),
-        (RESULTS_PAGE, "defaults"): _long_table(stored),
-    }
-
-
 def difference_or_tie(difference: Interval, heuristic_cost: float) -> str:
     """Return a difference of costs as `format_difference` does, or `tie`. Too little data is not a tie."""
     text = format_difference(difference, heuristic_cost)
@@ -101,8 +88,10 @@ def difference_or_tie(difference: Interval, heuristic_cost: float) -> str:
     return "tie" if is_small and text.endswith(NOT_SIGNIFICANT) else text
 
 
-def _short_table(stored: dict[str, Any]) -> str:
+def short_table() -> str:
     """Return a table with a row for each problem. A significant lead is bold, and any other difference has a word."""
+    stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))
+
     rows = []
     for problem, shown in PROBLEMS.items():
         figures = stored[problem]
@@ -116,19 +105,17 @@ def _short_table(stored: dict[str, Any]) -> str:
     return re.sub(r"(\S+%) (± \S+) better \|", r"**\1** \2 |", table) + "\n"
 
 
-def _long_table(stored: dict[str, Any]) -> str:
-    """Return a table with a column for each problem, followed by the command that repeats it."""
-    headers = [""]
-    columns = [["naive", "best heuristic", *(name for agent in AGENTS for name in (agent, "vs. heuristic"))]]
+def long_table() -> str:
+    """Return what the README leaves out, with a column for each problem, followed by the command that repeats it."""
+    stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))
+
+    headers = ["", *PROBLEMS]
+    columns = [["naive", "heuristic", *(f"{agent}: its seeds" for agent in N_SEEDS), "maskable_ppo vs. heuristic"]]
     for problem, shown in PROBLEMS.items():
         figures = stored[problem]
-        headers.append(f"{problem}: {shown.objective} {_label(figures).arrow}")
-
-        baselines = (figures["naive"], figures["heuristic"])
-        column = [f"{_mean_and_range(figures, name, shown.decimals)} ({name})" for name in baselines]
-        for agent in AGENTS:
-            column += [_mean_and_range(figures, agent, shown.decimals), format_difference(*_difference(figures, agent))]
-        columns.append(column)
+        ranges = [_range(figures, agent, shown.decimals) for agent in N_SEEDS]
+        difference = format_difference(*_difference(figures, "maskable_ppo"))
+        columns.append([figures["naive"], figures["heuristic"], *ranges, difference])
 
     command = f"allocenv train {' '.join(PROBLEMS)} --seed {stored['vm']['first_seed']} --seeds {N_SEEDS['two_stage']}"
     footer = (
@@ -152,21 +139,20 @@ def _difference(figures: dict[str, Any], method: str) -> tuple[Interval, float]:
     return Interval(*figures["differences"][method]), _cost(figures, figures["heuristic"])
 
 
-def _mean_and_range(figures: dict[str, Any], method: str, decimals: int) -> str:
+def _range(figures: dict[str, Any], method: str, decimals: int) -> str:
     values = figures["objectives"][method]
-    mean, low, high = (format_number(value, decimals) for value in (fmean(values), min(values), max(values)))
-    return mean if len(values) == 1 else f"{mean} ({low} to {high})"
+    return f"{format_number(min(values), decimals)} to {format_number(max(values), decimals)}"
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("folder", nargs="?", type=Path, help="the folder of the runs")
+    parser.add_argument("folder", type=Path, help="the folder of the runs")
     parser.add_argument("problems", nargs="*", metavar="PROBLEM", help=f"default: {', '.join(PROBLEMS)}")
     parser.add_argument("--processes", type=int, help="the runs at once")
     parser.add_argument("--agent", choices=N_SEEDS, help="default: both")
     arguments = parser.parse_args()
 
-    for problem in (arguments.problems or PROBLEMS) if arguments.folder else ():
+    for problem in arguments.problems or PROBLEMS:
         stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8")) if FIGURES_FILE.exists() else {}
         if agent := arguments.agent:
             first_seed = stored[problem]["first_seed"]
@@ -175,11 +161,8 @@ def main() -> None:
         else:
             (first_seed,) = fresh_seeds(provenance()["commit"], 1)
             figures = measure(problem, N_SEEDS, first_seed, arguments.folder, arguments.processes)
+            record_basis(f"readme/{problem}", problem, uses_pretrained=False)
         write_atomically(FIGURES_FILE, json.dumps(stored | {problem: figures}, indent=1) + "\n")
-
-    if not arguments.problems:
-        for (page, name), table in tables().items():
-            replace_table(page, name, table)
 
 
 if __name__ == "__main__":

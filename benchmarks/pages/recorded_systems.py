@@ -1,9 +1,6 @@
-"""Write the tables of the page "Recorded systems".
+"""Evaluate the pretrained agents on recorded systems. This needs the real data.
 
-python -m benchmarks.pages.recorded_systems                    # write them from the stored figures
-python -m benchmarks.pages.recorded_systems --rerun [NAME...]  # first evaluate again; this needs the real data
-
-The tables of the language model are made from the runs of `benchmarks.smollm.run`, which are never repeated here.
+python -m benchmarks.pages.recorded_systems [NAME...]
 """
 
 import argparse
@@ -11,31 +8,14 @@ import json
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-import numpy as np
-
 import allocenv
-from allocenv.core import Array
-from allocenv.core.reporting.decimals import decimals_for, format_number
-from allocenv.core.reporting.differences import format_difference
-from allocenv.core.reporting.score import ObjectiveLabel
-from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation import kinds
 from allocenv.evaluation.analysis.summary import best_rule, summarize, values_by_instance
-from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.files.io import write_atomically
-from benchmarks.pages.marks import ROOT, STORED, replace_table
-from benchmarks.smollm import report as smollm
+from benchmarks.pages.basis import record_basis
+from benchmarks.pages.marks import STORED
 
-PAGE = ROOT / "docs" / "results" / "recorded_systems.md"
 FIGURES_FILE = STORED / "recorded_systems.json"
-
-ROLES = {
-    kinds.NAIVE: "naive baseline",
-    kinds.HEURISTIC: "heuristic",
-    kinds.PRETRAINED: "agent",
-    kinds.LEARNED: "online agent",
-    kinds.PLANNER: "search",
-}
 
 
 class Evaluation(NamedTuple):
@@ -98,55 +78,18 @@ def measure(evaluation: Evaluation, processes: int | None) -> dict[str, Any]:
     }
 
 
-def tables() -> dict[str, str]:
-    """Return each table with its footer, by the name of its marks."""
-    stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))
-    evaluated = {name: _table(evaluation, stored[name]) for name, evaluation in EVALUATIONS.items()}
-    return evaluated | {"smollm-retry": smollm.retry_table(), "smollm": smollm.table()}
-
-
-def _table(evaluation: Evaluation, figures: dict[str, Any]) -> str:
-    label = ObjectiveLabel(higher_is_better=figures["higher_is_better"])
-    heuristic = figures["heuristic"]
-    methods = figures["methods"]
-    heuristic_costs = np.array(methods[heuristic]["costs"])
-    decimals = decimals_for([heuristic_costs.mean()])
-
-    rows = []
-    for name in sorted(methods, key=lambda name: list(ROLES).index(methods[name]["kind"])):
-        method = methods[name]
-        costs = np.array(method["costs"])
-        comparison = ["", ""]
-        if name != heuristic:
-            mean_text = format_difference(Interval(*method["difference"]), heuristic_costs.mean())
-            comparison = [mean_text, _worst_case(costs, heuristic_costs)]
-        rows.append([name, ROLES[method["kind"]], format_number(label.natural(costs.mean()), decimals), *comparison])
-
-    headers = ["method", "kind", f"{figures['objective']} {label.arrow}", f"vs. {heuristic}", "at its worst"]
-    footer = f"`{evaluation.command}`; {len(heuristic_costs)} instances; {figures['origin']}."
-    return f"{markdown_grid(headers, rows)}\n\n{footer}\n"
-
-
-def _worst_case(costs: Array, heuristic_costs: Array) -> str:
-    """Return the largest loss on one instance, in per cent of the heuristic's result there."""
-    losses = costs - heuristic_costs
-    worst = (losses / np.abs(heuristic_costs)).argmax()
-    return format_difference(losses[worst], heuristic_costs[worst])
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--rerun", nargs="*", choices=EVALUATIONS, metavar="NAME", help=", ".join(EVALUATIONS))
+    parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(EVALUATIONS))
     parser.add_argument("--processes", type=int, help="the processes of each evaluation")
     arguments = parser.parse_args()
 
-    for name in [] if arguments.rerun is None else arguments.rerun or EVALUATIONS:
+    for name in arguments.names or EVALUATIONS:
         figures = measure(EVALUATIONS[name], arguments.processes)
         stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8")) if FIGURES_FILE.exists() else {}
         write_atomically(FIGURES_FILE, json.dumps(stored | {name: figures}) + "\n")
 
-    for name, table in tables().items():
-        replace_table(PAGE, name, table)
+        record_basis(name, EVALUATIONS[name].problem)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Measure and print the table of `task` on generated delivery days with a scarce fleet of couriers.
+"""Measure the methods of `task` on generated delivery days with a scarce fleet of couriers.
 
 python -m benchmarks.pages.scarce_fleet
 """
@@ -24,8 +24,12 @@ from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.solvers.heuristics import RULES, TeamPolicy
 from allocenv.problems.task.solvers.linear import TunedPatience
 from allocenv.problems.task.solvers.matching import MatchingPolicy
+from allocenv.utils.files.io import write_atomically
+from benchmarks.pages.basis import record_basis
+from benchmarks.pages.marks import STORED
 
-METHODS = ("matching", "pretrained", "tuned_patience", "rate", "nearest")
+ROWS_FILE = STORED / "scarce_fleet.json"
+METHODS = ("matching", "pretrained", "tuned_patience", "nearest")
 FIRST_SEED = 56978  # 0xde92, the start of the hash of the commit in which `matching` learned to form teams
 N_DAYS = 20
 N_ORDERS = 600
@@ -126,16 +130,21 @@ def rows_of(name: str, kind: Kind) -> list[list[str]]:
 
 
 def table() -> str:
-    """Evaluate the methods, and return the table with its footer."""
-    rows = [row for name, kind in KINDS.items() for row in rows_of(name, kind)]
-
+    """Return the table of the stored rows, with its footer."""
+    rows = json.loads(ROWS_FILE.read_text(encoding="utf-8"))
     headers = ["days", "method", "mean wait ↓", "for a team ↓", "a day's longest ↓", "net value ↑"]
     footer = (
         f"`python -m benchmarks.pages.scarce_fleet`; means of {N_DAYS} synthetic days of each kind, "
-        f"with seeds from {FIRST_SEED}; ± is the 95% confidence interval of the difference from `matching`."
+        f"with seeds from {FIRST_SEED}. A wait is the minutes until an order's whole team is there."
     )
-    return f"{markdown_grid(headers, rows)}\n\n{footer}"
+    return f"{markdown_grid(headers, rows)}\n\n{footer}\n"
+
+
+def main() -> None:
+    rows = [row for name, kind in KINDS.items() for row in rows_of(name, kind)]
+    write_atomically(ROWS_FILE, json.dumps(rows, ensure_ascii=False) + "\n")
+    record_basis("scarce_fleet", "task")
 
 
 if __name__ == "__main__":
-    print(table())
+    main()

@@ -1,11 +1,9 @@
-"""Write the tables of the problems' pages from the results in benchmarks/results.
+"""Measure stored evaluations again, each by the command that is stored with it. This needs the real data.
 
-    python -m benchmarks.pages.tables [--rerun] [NAME...]
+    python -m benchmarks.pages.tables [NAME...]
 
-The table NAME is made from benchmarks/results/NAME/results.json. It stands between the lines `<!-- NAME:start -->` and
-`<!-- NAME:end -->`, in a problem's README.md or in docs/results/.
-
-Every stored table has to be kept current. For any other, paste what `evaluate` writes, and name the commit.
+The evaluation NAME is benchmarks/results/NAME/results.json. To add one, run `allocenv evaluate` with that folder as
+`--out`, and then this script, which also records what it rests on.
 """
 
 import argparse
@@ -13,60 +11,46 @@ import shlex
 import shutil
 import subprocess
 import sys
-from dataclasses import replace
 
 from allocenv.evaluation.files.result_files import read_results
-from allocenv.evaluation.tables.sentences import interval_units, legend
-from allocenv.evaluation.tables.text import markdown_table
-from allocenv.utils.display.escaping import markdown_text
-from benchmarks.pages import overviews
-from benchmarks.pages.marks import ROOT, STORED, page_of, replace_table
+from allocenv.problems.registry import REGISTRY
+from benchmarks.pages.basis import record_basis
+from benchmarks.pages.marks import ROOT, STORED
 
 
 def table_names() -> list[str]:
-    """Return the names of all stored tables."""
+    """Return the names of all stored evaluations."""
     return sorted(path.name for path in STORED.iterdir() if path.is_dir())
 
 
 def stored_arguments(name: str) -> list[str]:
-    """Return the arguments of the `allocenv` command that produced a table's results."""
+    """Return the arguments of the `allocenv` command that produced an evaluation."""
     return shlex.split(read_results(STORED / name).command)[1:]
 
 
-def table_of(name: str) -> str:
-    """Return the table of a stored evaluation, without the problem's own columns, which would make it too wide.
+def problem_of(name: str) -> str:
+    """Return the built-in problem of an evaluation, or its form, such as `storage/migration`."""
+    problems = {entry.env_name: problem for problem, entry in REGISTRY.items()}
+    for problem, entry in REGISTRY.items():
+        problems |= {form.env_name: f"{problem}/{form_name}" for form_name, form in entry.forms.items()}
 
-    The pages of further results link to an explanation of the columns, so their tables leave out the usual legend.
-    """
-    results = replace(read_results(STORED / name), columns=())
-    table = markdown_table(results)
-
-    if page_of(name).name != "README.md" and interval_units(results) == ["instances"]:
-        for sentence in legend(results):
-            table = table.replace(f" {markdown_text(sentence)}", "")
-    return table
+    results = read_results(STORED / name)
+    return problems.get(results.environment, results.problem.removesuffix("-curves"))
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("names", nargs="*", metavar="NAME", help="the tables to write (default: all)")
-    parser.add_argument("--rerun", action="store_true", help="run each stored command first; needs an idle machine")
-    arguments = parser.parse_args()
+    parser.add_argument("names", nargs="*", metavar="NAME", help="default: all")
+    names = parser.parse_args().names or table_names()
 
-    for name in arguments.names or table_names():
-        if name not in table_names():
-            parser.error(f"expected a table among {', '.join(table_names())}; got {name!r}")
-        page = page_of(name)  # a missing mark should not wait for the end of a measurement
+    if unknown := set(names) - set(table_names()):
+        parser.error(f"expected names among {', '.join(table_names())}; got {', '.join(sorted(unknown))}")
 
-        if arguments.rerun:
-            command = [sys.executable, "-m", "allocenv", *stored_arguments(name)]
-            shutil.rmtree(STORED / name)  # `evaluate` replaces nothing, and git has the old results
-            subprocess.run(command, cwd=ROOT, check=True)
-
-        replace_table(page, name, table_of(name))
-        print(f"Written: {name} in {page.relative_to(ROOT)}")
-
-    overviews.main()
+    for name in names:
+        command = [sys.executable, "-m", "allocenv", *stored_arguments(name)]
+        shutil.rmtree(STORED / name)  # `evaluate` replaces nothing, and git has the old results
+        subprocess.run(command, cwd=ROOT, check=True)
+        record_basis(name, problem_of(name))
 
 
 if __name__ == "__main__":

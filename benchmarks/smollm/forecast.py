@@ -1,11 +1,10 @@
 """Compare the gains that `budget/rounds` simulates with those of the stored runs on SmolLM2.
 
-python -m benchmarks.smollm.forecast            # write the picture and the tables from the stored figures
+python -m benchmarks.smollm.forecast            # draw the picture from the stored figures
 python -m benchmarks.smollm.forecast --rerun    # simulate again first, in about a minute
 """
 
 import argparse
-import inspect
 import json
 from typing import NamedTuple
 
@@ -20,14 +19,13 @@ from allocenv.core.reporting.statistics import Interval, difference_interval
 from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.display.plotting import to_png
 from allocenv.utils.files.io import write_atomically
-from benchmarks.pages.marks import ROOT, STORED, page_of, replace_table
+from benchmarks.pages.basis import record_basis
+from benchmarks.pages.marks import ROOT, STORED
 from benchmarks.smollm.report import REFERENCE, Comparison
 from benchmarks.smollm.runs import DELETED_METHODS, MAIN_RATE, METHODS_BY_RATE, STORED_RUNS, read_runs
 from benchmarks.smollm.samplers import RetryOneSource
 from benchmarks.smollm.trials import FORECASTS, N_FORECAST_INSTANCES
 
-FORECAST_TABLE = "smollm-forecast"
-FIT_TABLE = "smollm-fit"
 SIMULATED_FILE = STORED / "simulated_gains.json"
 PICTURE = ROOT / "docs" / "pictures" / "budget_forecast.png"
 
@@ -97,54 +95,22 @@ def real_gain(sampler: type) -> tuple[Interval, int]:
 
 
 def forecast_table() -> str:
-    """Return the Markdown table of the samplers that were forecast before they ran, with its footer."""
-    rows = []
-    real_points = []
-    for sampler, forecast in FORECASTS.items():
-        gain, n_seeds = real_gain(sampler)
-        summary = str(inspect.getdoc(sampler)).splitlines()[0]
-        forecasts = [f"{forecast.without_forgetting:+.1f}", f"{forecast.points:+.1f}"]
-        rows.append([f"{sampler.__name__}: {summary}", *forecasts, _text(gain), str(n_seeds)])
-        real_points.append(gain.mean)
+    """Return the Markdown table that scores the forecasts beside a constant one, with its footer."""
+    real = np.array([real_gain(sampler)[0].mean for sampler in FORECASTS])
+    forecasts = {
+        "the simulation": np.array([forecast.points for forecast in FORECASTS.values()]),
+        "always the median real loss": np.full(len(real), np.median(real)),
+    }
 
-    simulated = np.array(list(FORECASTS.values())).T
-    errors = simulated - real_points
-    for label, figures in {
-        "right signs": (np.sign(simulated) == np.sign(real_points)).sum(axis=1),
-        "losses understated by over four points": (errors > 4).sum(axis=1),
-        "losses overstated by over three points": (errors < -3).sum(axis=1),
-        "mean error": np.abs(errors).mean(axis=1).round(1),
-    }.items():
-        rows.append([label, *map(str, figures), "", ""])
-
+    rows = [
+        [name, f"{(points * real > 0).sum()} of {len(real)}", f"{np.abs(points - real).mean():.1f}"]
+        for name, points in forecasts.items()
+    ]
     footer = (
-        f"`python -m benchmarks.smollm.forecast`; points of accuracy over {REFERENCE}, averaged over the run. The "
-        f"forecasts are means of {N_FORECAST_INSTANCES} synthetic runs. ± is the paired 95% confidence interval over "
-        "seeds, counted up from 42936."
+        f"`python -m benchmarks.smollm.forecast`; gains over `{REFERENCE}` in mean greedy accuracy. The forecasts are "
+        f"means of {N_FORECAST_INSTANCES} simulated runs, and the median is known only in hindsight."
     )
-    return f"{markdown_grid(['sampler', 'without forgetting', 'forecast', 'SmolLM2', 'seeds'], rows)}\n\n{footer}\n"
-
-
-def fit_table() -> str:
-    """Return the Markdown table of the built-in methods, with its footer."""
-    gains = stored_gains()
-    rows = [[method, *map(_text, gain)] for method, gain in gains.items() if method != REFERENCE]
-    footer = (
-        f"`python -m benchmarks.smollm.forecast --rerun`; points of accuracy over {REFERENCE}, averaged over the run. "
-        f"± is the paired 95% confidence interval over {N_INSTANCES} synthetic test runs, and over the "
-        f"{len(real_comparison().seeds)} seeds of the table of all methods below. The rank correlation (Spearman's) is "
-        f"{rank_correlation(gains):.2f} over these methods and {REFERENCE}."
-    )
-    return f"{markdown_grid(['method', 'simulated', 'SmolLM2'], rows)}\n\n{footer}\n"
-
-
-def tables() -> dict[str, str]:
-    """Return both tables, by the names in their marks."""
-    return {FORECAST_TABLE: forecast_table(), FIT_TABLE: fit_table()}
-
-
-def _text(points: Interval) -> str:
-    return f"{points.mean:+.1f} ± {points.margin:.1f}"
+    return f"{markdown_grid(['forecast', 'right signs', 'mean error in points'], rows)}\n\n{footer}\n"
 
 
 def picture() -> Figure:
@@ -183,11 +149,9 @@ def main() -> None:
     parser.add_argument("--rerun", action="store_true", help="simulate again, and store the figures")
     if parser.parse_args().rerun:
         write_atomically(SIMULATED_FILE, json.dumps(simulate()) + "\n")
+        record_basis("simulated_gains", "budget/rounds")
 
     write_atomically(PICTURE, to_png(picture()))
-    for name, table in tables().items():
-        replace_table(page_of(name), name, table)
-        print(table)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,4 @@
-"""Write the tables of SmolLM2 into docs/results/budget.md, from the stored runs.
-
-python -m benchmarks.smollm.report
-"""
+"""The tables of SmolLM2, from the stored runs."""
 
 from collections.abc import Callable, Mapping, Sequence
 
@@ -11,14 +8,11 @@ from allocenv.core import Array
 from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.statistics import Interval, difference_interval
 from allocenv.evaluation.tables.text import markdown_grid
-from benchmarks.pages.marks import page_of, replace_table
 from benchmarks.smollm.runs import (
-    LOW_RATE,
     MAIN_METHODS,
     MAIN_RATE,
     METHODS_BY_RATE,
     MODEL,
-    N_MEASUREMENTS,
     N_STEPS,
     ROLLOUTS_PER_STEP,
     STORED_RUNS,
@@ -29,7 +23,6 @@ from benchmarks.smollm.runs import (
 )
 
 REFERENCE = "equal_3"
-USUAL_METHOD = "equal_8"
 PAIRS = (("retry", REFERENCE), ("rounds", REFERENCE), ("rounds", "retry"))
 
 ACCURACIES: dict[str, Callable[[Outcome], float]] = {
@@ -92,10 +85,8 @@ class Comparison:
         methods = "" if self.methods == METHODS_BY_RATE[self.rate] else f" --methods {' '.join(self.methods)}"
         options = f"{methods} --rates {self.rate:g} --seeds {{{self.seeds[0]}..{self.seeds[-1]}}}"
         return (
-            f"`python -m benchmarks.smollm.run out/smollm{options}`; {MODEL} on "
-            f"generated arithmetic; {N_STEPS * ROLLOUTS_PER_STEP:,} rollouts for each run; {len(self.seeds)} seeds. "
-            "`benchmarks/smollm/runs.jsonl` has every run, with its commit. "
-            "± is the paired 95% confidence interval (Student's t)."
+            f"`python -m benchmarks.smollm.run out/smollm{options}`; {N_STEPS * ROLLOUTS_PER_STEP:,} rollouts for "
+            f"each run of {MODEL}."
         )
 
 
@@ -116,14 +107,7 @@ def retry_table() -> str:
         means = [f"{values.mean():.1f}" for values in percentages.values()]
         rows.append([name, *means, *(f"{points.mean:+.1f} ± {points.margin:.1f}" for points in differences)])
 
-    temperatures = ", ".join(
-        f"{np.median(comparison.values(method, lambda outcome: outcome.best_temperature)):g} for {method}"
-        for method in MAIN_METHODS
-    )
-    legend = (
-        "Differences are in points. Each run's best temperature is chosen on its training questions; the median is "
-        f"{temperatures}."
-    )
+    legend = "Differences are in points. Each run's best temperature is chosen on its training questions."
     headers = ["in percent", *MAIN_METHODS, *(f"{method} vs. {other}" for method, other in PAIRS)]
     return f"{markdown_grid(headers, rows)}\n\n{comparison.footer()} {legend}\n"
 
@@ -144,59 +128,6 @@ def table(rate: float = MAIN_RATE) -> str:
     starts = [comparison.outcomes[untrained(seed)] for seed in comparison.seeds]
     greedy, pass_at_8 = 100 * np.mean([(start.greedy[-1], start.pass_at_8[-1]) for start in starts], axis=0)
     legend = (
-        f"Accuracies are percentages of held-out questions. Mean greedy is the average of {N_MEASUREMENTS} evenly "
-        f"spaced measurements during training. Before training, greedy accuracy is {greedy:.1f} and pass@8 is "
-        f"{pass_at_8:.1f}."
+        f"Accuracies are in percent. Before training, greedy accuracy is {greedy:.1f} and pass@8 is {pass_at_8:.1f}."
     )
     return f"{markdown_grid(headers, rows)}\n\n{comparison.footer()} {legend}\n"
-
-
-def details_table() -> str:
-    """Return the Markdown table of what the methods gain over groups of 8, in accuracy and in its proxies."""
-    comparison = Comparison(read_runs(STORED_RUNS), MAIN_RATE)
-    usual_value = comparison.values(USUAL_METHOD, lambda outcome: outcome.value).mean()
-
-    headers = [
-        "method",
-        f"final greedy vs. {USUAL_METHOD}",
-        f"value / {USUAL_METHOD}",
-        "mixed %",
-        "effective %",
-        "CPU s",
-    ]
-    rows = [
-        [
-            method,
-            comparison.difference(method, USUAL_METHOD, ACCURACIES["final greedy"]),
-            f"{comparison.values(method, lambda outcome: outcome.value).mean() / usual_value:.2f}",
-            f"{100 * comparison.values(method, lambda outcome: outcome.mixed_groups).mean():.1f}",
-            _percent(comparison.values(method, lambda outcome: outcome.effective_gradients).mean()),
-            f"{comparison.values(method, lambda outcome: outcome.cpu_seconds).mean():.0f}",
-        ]
-        for method in comparison.methods
-    ]
-    return f"{markdown_grid(headers, rows)}\n"
-
-
-def _percent(fraction: float) -> str:
-    return "not stored" if np.isnan(fraction) else f"{100 * fraction:.1f}"
-
-
-def tables() -> dict[str, str]:
-    """Return the tables by the names of their marks."""
-    return {
-        "smollm-retry": retry_table(),
-        "smollm": table(),
-        "smollm-low-rate": table(LOW_RATE),
-        "smollm-details": details_table(),
-    }
-
-
-def main() -> None:
-    for name, text in tables().items():
-        replace_table(page_of(name), name, text)
-        print(text)
-
-
-if __name__ == "__main__":
-    main()

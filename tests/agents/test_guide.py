@@ -1,7 +1,6 @@
 """The example files of the guides to training work as these say."""
 
 import re
-from dataclasses import fields
 from pathlib import Path
 
 import numpy as np
@@ -9,13 +8,12 @@ import pytest
 import torch
 
 import allocenv
-from allocenv.agents.config import TrainConfig
 from allocenv.agents.two_stage import TwoStagePolicy
 from allocenv.agents.two_stage.base_network import Widths
 from allocenv.core.solving.rollout import rollout
 from tests.support.paths import DOCS
 
-PAGES = ("how_to/train", "how_to/own_network", "reference/training")
+PAGES = ("how_to/train", "how_to/change_one_thing")
 GUIDE = "".join((DOCS / f"{page}.md").read_text("utf-8") for page in PAGES)
 SHORT_TRAINING = {"train.total_steps": 64, "train.n_envs": 4, "train.n_eval_episodes": 1, "train.figures": False}
 
@@ -25,10 +23,6 @@ def _example_files(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for name, content in re.findall(r"```\w+\n# (\w+\.\w+)\n(.*?)```", GUIDE, re.S):
         Path(name).write_text(content)
-
-
-def test_every_training_setting_is_explained():
-    assert [field.name for field in fields(TrainConfig) if f"`{field.name}`" not in GUIDE] == []
 
 
 @pytest.mark.slow

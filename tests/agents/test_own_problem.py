@@ -18,11 +18,15 @@ from allocenv.core.solving.solver import SolverSpec
 from allocenv.planner import run_portfolio
 from allocenv.problems.registry import solvers_of
 from allocenv.utils.hashing import fingerprint
-from tests.support.paths import DOCS
+from tests.support.paths import DOCS, ROOT
 
 PAGES = ("tutorials/own_problem", "how_to/benchmark_files", "how_to/fast_problems", "reference/problems")
 GUIDE = "".join((DOCS / f"{page}.md").read_text("utf-8") for page in PAGES)
-FILES = dict(re.findall(r"(?: as|this file,)\s`(\w+\.py)`.*?```python\n(.*?)```", GUIDE, re.S))
+FILES = dict(re.findall(r" as\s`(\w+\.py)`.*?```python\n(.*?)```", GUIDE, re.S))
+FILES |= {
+    f"{name}.py": (ROOT / "allocenv" / "examples" / f"{name}.py").read_text("utf-8")
+    for name in ("assignment", "two_ahead", "batched", "knapsack")
+}
 RESULTS_CODE, PLANNING_CODE = re.findall(r"```python\n(import allocenv\n.*?)```", GUIDE, re.S)
 
 PACKING = "packing:Packing"
@@ -159,7 +163,7 @@ def test_a_run_is_evaluated_and_compared_on_the_problem_and_its_subclass(run, pa
 
 @pytest.mark.wall_clock
 def test_a_custom_solver_joins_the_general_heuristics(succeeds, caplog):
-    out = succeeds("evaluate", "batched_rule:FitPacking", "--against", "all", "--limit", 1, "--seconds", 0.05)
+    out = succeeds("evaluate", "batched:FitPacking", "--against", "all", "--limit", 1, "--seconds", 0.05)
 
     assert all(name in out for name in ("best_fit", "oracle_greedy", "first_fit", "oracle_planner"))
     assert not caplog.messages  # no solver is reported as failed because its warm-up was short
@@ -258,8 +262,8 @@ def test_a_state_that_does_not_count_its_steps_is_refused_at_the_start(fails):
 
 @pytest.mark.slow
 def test_the_graph_of_the_guide_passes_the_check_and_trains(succeeds):
-    (command,) = re.findall(r"^allocenv (train graph_packing.*) --steps", GUIDE, re.M)
-    allocenv.check_problem(allocenv.make_problem("graph_packing:GraphPacking", n_items=8), episodes=2)
+    (command,) = re.findall(r"^allocenv (train batched.*) --steps", GUIDE, re.M)
+    allocenv.check_problem(allocenv.make_problem("batched:GraphPacking", n_items=8), episodes=2)
 
     out = succeeds(*command.split(), *SHORT_TRAINING, *EIGHT_ITEMS, "--set", "train.figures=false", "--no-progress")
     agent = allocenv.load(re.search(r"Saved in (\S+)\. Next", out)[1] + "/checkpoints/last")
@@ -275,10 +279,11 @@ def test_every_problem_in_the_files_of_the_guides_passes_the_check_without_a_not
     """The files are found in the pages, so that none can be written here and then never run."""
     module = import_module(Path(file_name).stem)
     classes = [member for member in vars(module).values() if isinstance(member, type)]
-    (problem_class,) = (
+    problem_classes = [
         cls for cls in classes if issubclass(cls, allocenv.Problem) and cls.__module__ == module.__name__
-    )
+    ]
 
-    notes = allocenv.check_problem(problem_class(), episodes=2)
+    notes = [note for cls in problem_classes for note in allocenv.check_problem(cls(), episodes=2)]
 
-    assert [note for note in notes if "are dead ends" not in note] == []  # a guide explains that one
+    assert problem_classes
+    assert [note for note in notes if "are dead ends" not in note] == []  # the example explains that one

@@ -232,7 +232,8 @@ def test_growth_beyond_the_declared_size_is_refused():
 @pytest.mark.long
 def test_the_guide_leads_from_a_class_to_a_served_decision(tmp_path, monkeypatch, succeeds, capsys):
     pytest.importorskip("onnxruntime")
-    pages = "".join((DOCS / page).read_text("utf-8") for page in ("tutorials/online.md", "how_to/deploy.md"))
+    deploying = (DOCS / "how_to" / "load.md").read_text("utf-8").partition("## Deploy a policy")[2]
+    pages = (DOCS / "tutorials" / "online.md").read_text("utf-8") + deploying
     problem_code, deciding_code, serving_code = re.findall(r"```python\n(.*?)```", pages, re.S)
     (tmp_path / "hosts.py").write_text(problem_code)
     monkeypatch.chdir(tmp_path)

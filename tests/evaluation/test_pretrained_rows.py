@@ -113,10 +113,6 @@ def test_each_agent_suits_the_problem_that_it_is_offered_for(name):
     assert suitability(name, allocenv.make_problem(card["problem"], **card["offer"]["params"])) == (True, "")
 
 
-def test_the_page_shows_the_stored_grid():
-    assert other_settings.table() in other_settings.PAGE.read_text("utf-8")
-
-
 @pytest.mark.parametrize("name", GRIDS)
 def test_no_default_table_of_the_grid_plays_an_agent_that_is_far_behind(name):
     outcomes = other_settings.stored_outcomes()[name]

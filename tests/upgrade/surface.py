@@ -21,6 +21,7 @@ from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.registry import AGENTS, agent_class
 from allocenv.cli.app import app
 from allocenv.problems.registry import spec_of
+from docs.api_page import SECTIONS
 from tests.support.paths import ROOT
 
 SURFACE_FILE = ROOT / "tests" / "data" / "specimens" / "surface.txt"
@@ -28,7 +29,6 @@ SURFACE_FILE = ROOT / "tests" / "data" / "specimens" / "surface.txt"
 #: Parameters that give an environment other columns than its default ones.
 OTHER_OBSERVATIONS = {"TaskAllocation": [{"action": "entity"}], "VMRescheduling": [{"observation": "plain"}]}
 
-_DIRECTIVE = re.compile(r"auto(?:function|class|exception):: ([\w.]+).*\n((?:(?:   .*)?\n)*)")
 _IMPORT = re.compile(r"^from (allocenv[\w.]*) import ([\w, ]+)", re.MULTILINE)
 
 
@@ -49,13 +49,8 @@ def present_facts():
 def documented_names():
     names = {f"allocenv.{name}" for name in allocenv.__all__}
 
-    for name, options in _DIRECTIVE.findall((ROOT / "docs/reference/api.md").read_text(encoding="utf-8")):
-        name = f"allocenv.{name.removeprefix('allocenv.')}"
-        members = re.findall(r"automethod:: (\w+)", options)
-        if listed := re.search(r":members:(.*)", options):
-            all_members = [member for member in vars(resolve_name(name)) if not member.startswith("_")]
-            members += re.findall(r"\w+", listed[1]) or all_members
-        names |= {name, *(f"{name}.{member}" for member in members)}
+    for entry in (entry for entries in SECTIONS.values() for entry in entries):
+        names |= {f"allocenv.{entry.name}", *(f"allocenv.{entry.name}.{member}" for member in entry.member_names())}
 
     patterns = ["README.md", "docs/**/*.md", "allocenv/problems/**/README.md", "agents/two_stage/**/network.py"]
     for file in (file for pattern in patterns for file in ROOT.glob(pattern)):

@@ -1,4 +1,4 @@
-"""The tasks of the benchmark. `docs/reference/benchmark.md` says why they were chosen."""
+"""The tasks of the benchmark. `docs/how_to/benchmark.md` says what each one tests."""
 
 from collections.abc import Sequence
 from dataclasses import replace

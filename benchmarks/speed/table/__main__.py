@@ -1,4 +1,6 @@
-"""Time each feature through each interface, and rewrite docs/results/speed.md. It needs Linux and the extra `dev`.
+"""Time each feature through each interface, and rewrite benchmarks/results/speed.md.
+
+It needs Linux and the extra `dev`.
 
     python -m benchmarks.speed.table [SECTION...]
 
@@ -43,12 +45,15 @@ def main(names: list[str]) -> None:
         for name in names or SECTIONS:
             run_section(name)
 
+    if {"step", "act", "train"} <= set(names or SECTIONS):  # the manual shows rows of these
+        resolve_name("benchmarks.pages.basis:record_basis")("speed", "vm", "storage", "task", "budget")
+
 
 def run_section(name: str) -> None:
     """Print a section's rows as they are measured, and then write its table into the page."""
     from allocenv.evaluation.tables.text import markdown_grid
     from allocenv.utils.code.provenance import library_version
-    from benchmarks.pages.marks import ROOT, replace_table
+    from benchmarks.pages.marks import STORED, replace_table
 
     print(f"\n{name}", flush=True)
     rows = []
@@ -58,7 +63,7 @@ def run_section(name: str) -> None:
 
     grid = markdown_grid(list(rows[0]), [list(row.values()) for row in rows])
     footer = f"`python -m benchmarks.speed.table {name}`, with version {library_version()}."
-    replace_table(ROOT / "docs" / "results" / "speed.md", f"speed-{name}", f"{grid}\n\n{footer}\n")
+    replace_table(STORED / "speed.md", f"speed-{name}", f"{grid}\n\n{footer}\n")
 
 
 if __name__ == "__main__":

@@ -1,11 +1,10 @@
-"""The page shows the stored runs of benchmarks/smollm, with paired differences."""
+"""The stored runs of benchmarks/smollm, their simulation, and their paired differences."""
 
 import numpy as np
 import pytest
 
 import allocenv
 from allocenv.core.reporting.statistics import difference_interval
-from benchmarks.pages.marks import page_of
 from benchmarks.smollm import forecast, report, trials
 from benchmarks.smollm.runs import (
     DELETED_METHODS,
@@ -18,12 +17,7 @@ from benchmarks.smollm.runs import (
     read_runs,
 )
 from benchmarks.smollm.samplers import METHODS
-from tests.support.own_sampler import PAGE, write_page_sampler
-
-
-def test_the_page_shows_the_stored_runs():
-    for name, table in (report.tables() | forecast.tables()).items():
-        assert table in page_of(name).read_text(encoding="utf-8")
+from tests.support.own_sampler import write_page_sampler
 
 
 def test_every_method_that_can_run_has_stored_runs_and_only_the_deleted_ones_cannot():
@@ -45,7 +39,7 @@ def test_the_stored_simulation_can_be_repeated():
 
 
 @pytest.mark.slow
-def test_the_page_gives_the_results_of_its_example_of_a_users_method(tmp_path, monkeypatch):
+def test_the_pages_example_loses_heavily_in_the_simulation_and_on_the_real_model(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
     write_page_sampler()
@@ -56,9 +50,7 @@ def test_the_page_gives_the_results_of_its_example_of_a_users_method(tmp_path, m
     simulated = difference_interval(objectives - forecast.stored_simulation()[report.REFERENCE])
     real = report.Comparison(read_runs(STORED_RUNS), MAIN_RATE, (name, report.REFERENCE)).gain(name)
 
-    page = PAGE.read_text("utf-8")
-    assert f"{-simulated.mean:.1f} points in the simulation" in page
-    assert f"{-real.mean:.1f} ± {real.margin:.1f} on SmolLM2" in page
+    assert max(simulated.high, real.high) < -5
 
 
 DIFFERS = pytest.mark.xfail(raises=AssertionError, strict=True, reason="forecast as -0.2, but simulates as -0.4")

@@ -10,7 +10,6 @@ from allocenv.utils.files.io import read_json_object
 from benchmarks.clusters import changing
 from benchmarks.clusters.changing import METHODS, N_WAVES, NO_MOVES, ONE_PLAN, WAVE_SIZE, carry_out, draw_changes
 from benchmarks.clusters.live_cluster import CHUNK, LiveCluster, Migration, Replacement
-from tests.support.paths import DOCS
 
 SEED = 3
 RATE = 40
@@ -113,28 +112,13 @@ def test_the_first_stored_cluster_can_be_recomputed(name):
     assert changing.gains_of(METHODS[name], start, RATE, seed) == changing.stored_gains(RATE)[name][0].tolist()
 
 
-def test_the_page_of_results_says_what_is_stored():
-    page = (DOCS / "results" / "vm.md").read_text("utf-8")
+def test_looking_again_gains_a_lot_and_learning_a_little():
     gains = changing.stored_gains(RATE)
     looking_again = changing.final_lead(gains, changing.PLANNING_ANEW, ONE_PLAN)
     learning = changing.final_lead(gains, changing.AGENT, changing.PLANNING_ANEW)
 
-    assert changing.table() in page
     assert 0 < learning.low < learning.high < looking_again.low
-    assert (
-        f"gains {looking_again.mean:.1f} chunks more than one plan. The agent adds another {learning.mean:.1f}" in page
-    )
 
     for rate in (0, 10):
         tie = changing.final_lead(changing.stored_gains(rate), changing.AGENT, changing.PLANNING_ANEW)
         assert tie.low <= 0 <= tie.high
-
-
-def test_the_operators_guide_says_what_is_stored():
-    unchanged = changing.stored_gains(0)[ONE_PLAN][:, -1].mean()
-    losses = {name: 1 - gains[:, -1].mean() / unchanged for name, gains in changing.stored_gains(RATE).items()}
-
-    sentence = (
-        f"lost {losses[ONE_PLAN]:.0%} of its gain, and planning again lost only {losses[changing.PLANNING_ANEW]:.0%}"
-    )
-    assert sentence in (DOCS / "tools" / "plan_vm.md").read_text("utf-8")

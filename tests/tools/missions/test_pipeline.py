@@ -512,7 +512,7 @@ def test_no_plan_of_a_tiny_mission_is_worth_more(tmp_path_factory, seed):
 
 
 def test_help_and_manual_describe_every_field():
-    manual = (DOCS / "reference" / "plan_missions.md").read_text("utf-8")
+    manual = (DOCS / "generated" / "mission_files.md").read_text("utf-8")
     message = CliRunner().invoke(app, ["plan", "missions", "--help"]).output
 
     for fields in (MISSION_FIELDS, ENTITY_FIELDS, TASK_FIELDS):

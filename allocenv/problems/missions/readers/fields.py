@@ -1,4 +1,4 @@
-"""The fields of a mission file. The command's help and docs/reference/plan_missions.md show their descriptions."""
+"""The fields of a mission file. The command's help and docs/generated/mission_files.md show their descriptions."""
 
 from typing import NamedTuple
 
