@@ -55,15 +55,22 @@ class Grid(NamedTuple):
         """Return the table with further notes."""
         return self._replace(notes=[*self.notes, *notes])
 
-    def parts(self, max_width: int) -> Iterator["Grid"]:
-        """Divide the columns among as few tables as fit this many characters. Each has at least one."""
+    def parts(self, max_width: int, difference_scale: float = 1.0) -> Iterator["Grid"]:
+        """Divide the columns among as few tables as fit this many characters. Each has at least one.
+
+        Args:
+            max_width: the room for a table.
+            difference_scale: the size of the differences' type, relative to that of the means.
+        """
         rows = [row for block in self.blocks.values() for row in block.values()]
         names = [METHOD, *self.blocks, *(method for block in self.blocks.values() for method in block)]
         room = max_width - min(max(map(len, names)), max_width // 3)  # longer names wrap
 
+        def width_of(entry: Entry) -> float:
+            return max(len(entry.value), difference_scale * len(entry.difference.text))
+
         widths = [
-            COLUMN_GAP
-            + max(len(header), *(len(text) for entry in column for text in (entry.value, entry.difference.text)))
+            COLUMN_GAP + max(len(header), *map(width_of, column))
             for header, column in zip(self.headers, zip(*rows, strict=True), strict=True)
         ]
 

@@ -28,7 +28,8 @@ from allocenv.utils.errors import printable
 
 NOTE_WIDTH = 80  # characters; a longer line would widen a table of LaTeX
 BETWEEN_TABLES = "\n\\medskip\n"
-GRID_WIDTH = 92  # characters, most of them small, that fit the text of a page
+GRID_WIDTH = 92  # characters that fit the text of a page
+SCRIPT_SIZE = 0.75  # the width of the differences' small type, relative to the usual one
 
 _LATEX_SYMBOLS = str.maketrans({"±": r"$\pm$", "↑": r"$\uparrow$", "↓": r"$\downarrow$"})
 
@@ -48,7 +49,7 @@ def latex_table(results: ResultData, reference: str | None = None) -> str:
 
 def grid_as_latex(grid: Grid) -> str:
     """Return a `tabular` with each difference in small type below its mean. It needs the package booktabs."""
-    parts = list(grid.parts(GRID_WIDTH))
+    parts = list(grid.parts(GRID_WIDTH, SCRIPT_SIZE))
     notes = [[] if part is not parts[-1] else [f"{grid.title}.", *grid.notes] for part in parts]
     return BETWEEN_TABLES.join(map(_grid_part, parts, notes))
 
