@@ -13,6 +13,7 @@ from allocenv.evaluation.analysis.recommendation import recommend
 from allocenv.evaluation.analysis.summary import best_rule, summarize
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.suite.scoring import aggregates
+from allocenv.evaluation.tables.sentences import describe_coverage
 
 MIN_COVERAGE = 0.93
 UNEQUAL_SIZES = [30, 1, 1, 1, 1]
@@ -133,3 +134,10 @@ def test_the_probability_of_improvement_keeps_its_level_with_three_seeds(monkeyp
     intervals = [aggregates.probability_of_higher_score(sample(lead), sample(0)) for _ in range(1_000)]
 
     assert np.mean([covers(interval, norm.cdf(lead / np.sqrt(2))) for interval in intervals]) >= MIN_COVERAGE
+
+
+def test_an_interval_over_the_seeds_of_one_instance_says_so():
+    results = results_of({"rule": [3.0], "naive": [4.0]})
+    results = replace(results, rows=[replace(row, seed=seed) for row in results.rows for seed in (0, 1)])
+
+    assert describe_coverage([results]).endswith("over the seeds of a single instance.")

@@ -49,7 +49,7 @@ def curves_command(
     selection = Selection(pass_at=pass_at, min_frequency=min_frequency)
     results = compare_methods(source, against, selection, range(seed, seed + seeds), processes or default_processes())
 
-    print_table(results, details=True)  # the accuracy at each budget is what this command is for
+    print_table(results, details=True, with_all_metrics=False)  # its own columns have the accuracy at each budget
     if out is not None:
         files = save_results(results, draw_curves, out)
         typer.echo(f"Written: {', '.join(map(str, files))}")

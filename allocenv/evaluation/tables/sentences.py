@@ -105,8 +105,12 @@ def describe_coverage(evaluations: Sequence[ResultData]) -> str:
     """Return a sentence on what the intervals of these evaluations cover. One training run shows no luck of seeds."""
     n_runs = {each.n_runs(method) for each in evaluations for method, kind in each.kinds.items() if kind == kinds.YOURS}
     has_sources = any(each.n_independent < len(each.labels) for each in evaluations)
+    units = dict.fromkeys(
+        f"{'independent ' if has_sources else ''}instances" if len(each.labels) > 1 else "seeds of a single instance"
+        for each in evaluations
+    )
 
-    sentence = f"± is the 95% confidence interval over the {'independent ' if has_sources else ''}instances"
+    sentence = f"± is the 95% confidence interval over the {' or the '.join(units)}"
     if max(n_runs, default=0) > 1:
         return f"{sentence} and the training seeds{', where an agent has several' if 1 in n_runs else ''}."
     return f"{sentence}, for one training seed." if any(each.checkpoints for each in evaluations) else f"{sentence}."
