@@ -17,7 +17,7 @@ PAGE = (ROOT / "docs" / "how_to" / "change_one_thing.md").read_text(encoding="ut
 FILES = {code.split()[1]: code for language, code in BLOCK.findall(PAGE) if language == "python"}
 COMMANDS = [line for language, code in BLOCK.findall(PAGE) if language == "bash" for line in code.splitlines()]
 
-(MARKS,) = re.findall(r"```csv\n(.*?)```", PAGE, re.DOTALL)
+(MARKS,) = re.findall(r"```text\n(.*?)```", PAGE, re.DOTALL)
 
 SHORTER = "--steps 40 --set train.n_envs=4 --set train.figures=false --set train.n_eval_episodes=4"
 

@@ -41,7 +41,8 @@ class Knapsack(EpisodeProblem):
         return rng.uniform(0.01, 1, (2, 50))
 
     def start(self, instance):
-        return State(*instance, waits=np.ones(50, bool))
+        weights, values = instance
+        return State(weights, values, waits=np.ones(len(weights), bool))
 
     def decide(self, state, item, place):
         state.waits[item] = False
