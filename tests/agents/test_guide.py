@@ -27,7 +27,7 @@ def _example_files(tmp_path, monkeypatch):
 
 @pytest.mark.slow
 def test_a_custom_network_learns_and_acts_on_other_sizes():
-    agent_params = {"network": "my_network:Local"}
+    agent_params = {"network": "my_local:Local"}
     overrides = {"agent_params": agent_params}
     run = allocenv.train("small.toml", overrides=SHORT_TRAINING | overrides)
 
