@@ -1,10 +1,13 @@
 """Observation shape helpers, for checking that an agent fits an environment and reporting mismatches."""
 
 from collections.abc import Mapping
+from contextlib import suppress
+from itertools import chain, count
 from typing import Any, Protocol
 
 from allocenv.core import Problem
-from allocenv.core.observation import FEATURE_KEYS
+from allocenv.core.observation import FEATURE_KEYS, FIRST_VIEW
+from allocenv.core.problem.interface import in_view, view_of
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.spaces import two_step_space
 
@@ -23,6 +26,21 @@ class HasShape(Protocol):
 def feature_counts(obs: Mapping[str, HasShape]) -> tuple[int, ...]:
     """Return the number of features in each of the `FEATURE_KEYS` of an observation or of its space."""
     return tuple(_shape_of(obs[key])[-1] for key in FEATURE_KEYS)
+
+
+def view_with_columns(problem: Problem, space: Mapping[str, HasShape]) -> int | None:
+    """Return a `view` that has as many features as an observation space, preferably the problem's own; or None."""
+    own_view = view_of(problem)
+    if own_view is None:
+        return None
+
+    counts = {key: _shape_of(space[key])[-1:] for key in FEATURE_KEYS if key in space}
+    with suppress(UserError):  # the problem has no further view
+        for view in chain([own_view], count(FIRST_VIEW)):
+            shown = two_step_space(in_view(problem, view).sizes)
+            if all(_shape_of(shown[key])[-1:] == n_features for key, n_features in counts.items()):
+                return view
+    return None
 
 
 def describe_shapes(obs: Mapping[str, HasShape], batched: bool = False) -> str:

@@ -1,6 +1,7 @@
 """How an agent was trained, as far as an evaluation must know to give it the right problem and to judge it fairly."""
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
@@ -98,6 +99,16 @@ class TrainingRecord:
     def make_problem(self) -> Problem:
         """Return the training problem of the `usable_config`."""
         return self.usable_config.make_problem()
+
+    @property
+    def objectives(self) -> list[str]:
+        """What the agent has trained to minimise: the objective of its problem, and then those of its variants."""
+        config = self.usable_config
+        variants = []
+        for changes in getattr(config.agent_params, "ppo_variants", ()):
+            with suppress(UserError, MissingData):  # its files may be gone
+                variants.append(config.variant(changes).make_problem().minimises)
+        return list(dict.fromkeys([self.make_problem().minimises, *variants]))
 
     def exposures(self, problem: Problem, instances: Sequence[Instance], are_generated: bool = False) -> list[Exposure]:
         """Return how much the agent and its ancestors have seen of each instance.

@@ -3,7 +3,11 @@
 import re
 from typing import Any
 
+from allocenv.problems.registry import built_in_names, split_form
 from allocenv.utils.migrations import UnconvertibleError
+
+#: The table of a migrated config that holds, by built-in problem, the defaults that its subclasses then had.
+EARLIER_DEFAULTS = "earlier_defaults"
 
 #: A run of format 1 could be resumed with other values of these.
 _CHANGEABLE_KEYS = [
@@ -38,6 +42,20 @@ def config_without_guard(tables: dict[str, Any]) -> dict[str, Any]:
         for name in ("params", "train_params"):
             if isinstance(tables.get(name), dict):
                 tables[name] = {key: value for key, value in tables[name].items() if key != "guard"}
+    return tables
+
+
+def config_in_view(problem: str, view: int, tables: dict[str, Any]) -> dict[str, Any]:
+    """Write the view that was a built-in problem's default, unless the config names one.
+
+    Nothing may be imported here, so it is not known which problem a user's class extends. Its config gets the value
+    under `EARLIER_DEFAULTS`, which `RunConfig.from_dict` resolves.
+    """
+    name = str(tables.get("problem"))
+    if name not in built_in_names():
+        tables.setdefault(EARLIER_DEFAULTS, {}).setdefault(problem, {}).setdefault("view", view)
+    elif split_form(name)[0] == problem and isinstance(params := tables.get("params", {}), dict):
+        tables["params"] = {**params, "view": params.get("view", view)}
     return tables
 
 

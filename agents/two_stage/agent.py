@@ -191,13 +191,10 @@ class TwoStageAgent(TwoStageSettings, OnPolicyAgent):
     @cached_property
     def variant_agents(self) -> tuple["TwoStageAgent", ...]:
         """An agent for each of `ppo_variants`, with its own environments and optimiser, and this agent's network."""
-        tables = self.config.to_dict() | {"params": self.config.params_in_training, "train_params": {}}
-        tables["agent_params"]["ppo_variants"] = ()
-
         agents = []
         for changes in self.config.agent_params.ppo_variants:
             try:
-                config = RunConfig.load(tables, changes)
+                config = self.config.variant(changes)
                 problem = config.make_problem()
             except UserError as error:
                 raise self._config_error("ppo_variants", f"changes to this config ({error})") from error
@@ -351,7 +348,7 @@ class TwoStageAgent(TwoStageSettings, OnPolicyAgent):
 
 
 def _needs_tree(config: RunConfig, reason: str) -> UserError:
-    other_config = tree_config(config.problem)
+    other_config = tree_config(config.problem, config.params.get("objective"))
     advice = f"Train {other_config} instead" if other_config else f"Set agent_params.network={TREE}"
     return ConfigError.saying(config.name, f"the network reads a graph, but {reason}. {advice}")
 

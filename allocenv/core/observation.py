@@ -10,6 +10,7 @@ from allocenv.core.types import Array, BoolArray, FloatArray, IntArray
 from allocenv.utils.errors import UserError
 
 NO_BIN = -1
+FIRST_VIEW = 1
 
 #: The parts of an observation that hold features, as opposed to masks and indices.
 FEATURE_KEYS = ("slots", "bins", "context", "placements")
@@ -42,6 +43,12 @@ class Sizes(NamedTuple):
         return self.bins * self.variants
 
 
+class LaterFeature(str):
+    """The description of a column that a problem shows only from a later `view` on. `FeatureTable.add` makes it."""
+
+    view: int
+
+
 class FeatureNames(NamedTuple):
     """The meaning of each column of the observed arrays."""
 
@@ -49,6 +56,25 @@ class FeatureNames(NamedTuple):
     bins: tuple[str, ...]
     context: tuple[str, ...]
     placements: tuple[str, ...]
+
+    @property
+    def newest_view(self) -> int:
+        """The first view that has all columns."""
+        return max(_view_of(name) for names in self for name in names)
+
+    def in_view(self, view: int) -> "FeatureNames":
+        """Return the columns that a view has. They are the first ones of each array."""
+        return self._make(tuple(name for name in names if _view_of(name) <= view) for names in self)
+
+
+def validate_view_number(view: int, newest: int) -> None:
+    """Raise UserError unless a problem whose newest view has this number has the given one."""
+    if view not in range(FIRST_VIEW, newest + 1):
+        raise UserError(f"Expected view {' or '.join(map(str, range(FIRST_VIEW, newest + 1)))}, got {view!r}.")
+
+
+def _view_of(description: str) -> int:
+    return description.view if isinstance(description, LaterFeature) else FIRST_VIEW
 
 
 class Observation(NamedTuple):
@@ -126,7 +152,8 @@ def describe_non_finite(obs: Mapping[str, Array]) -> str:
 class FeatureTable:
     """The columns of one array of an observation. They are numbered in the order in which they are added.
 
-    Pretrained weights depend on that order, so add new ones at the end.
+    Stored agents depend on that order and on the number of columns. So add new ones at the end, with the number of a
+    new `view`. The arrays of earlier views lack those columns, so a kernel must test an array's width before it writes.
 
     Args:
         descriptions: the first columns, for an array that extends another one.
@@ -138,8 +165,20 @@ class FeatureTable:
     def __len__(self) -> int:
         return len(self.descriptions)
 
-    def add(self, *descriptions: str) -> int:
-        """Add a column for each description, and return the index of the first. The reference page lists them."""
+    def add(self, *descriptions: str, view: int = FIRST_VIEW) -> int:
+        """Add a column for each description, and return the index of the first. The reference page lists them.
+
+        Args:
+            descriptions: the meaning of each column.
+            view: the first value of the problem's parameter `view` that shows them.
+        """
         column = len(self.descriptions)
-        self.descriptions += descriptions
+        if column and view < _view_of(self.descriptions[-1]):
+            raise ValueError(f"{descriptions[0]!r} of view {view} must precede the columns of later views.")
+
+        for description in descriptions:
+            if view != FIRST_VIEW:
+                description = LaterFeature(description)
+                description.view = view
+            self.descriptions += (description,)
         return column

@@ -2,9 +2,11 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any
+from typing import Any, cast
 
 from allocenv.core.problem.base import Problem
+
+VIEW = "view"
 
 
 def with_interface(problem: Any, interface: Mapping[str, object]) -> Problem:
@@ -12,3 +14,16 @@ def with_interface(problem: Any, interface: Mapping[str, object]) -> Problem:
     is_same = all(getattr(problem, name) == value for name, value in interface.items())
     result: Problem = problem if is_same else replace(problem, **interface)
     return result
+
+
+def view_of(problem: Problem | type[Problem]) -> int | None:
+    """Return the parameter `view` of a problem, or its default in a class; None if it has no such parameter.
+
+    That parameter says what a built-in problem shows. A view never changes, so stored agents can keep theirs.
+    """
+    return cast(int, getattr(problem, VIEW)) if VIEW in problem.interface_params else None
+
+
+def in_view(problem: Problem, view: int | None) -> Problem:
+    """Return the problem with this `view`; with None, as it is. Raises UserError if it rejects the view."""
+    return problem if view is None else with_interface(problem, {VIEW: view})

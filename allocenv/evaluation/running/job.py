@@ -189,7 +189,9 @@ class EvaluationJob:
         """Return a caution about any of these methods that were trained for another kind of objective."""
         problem = self.setting.problem
         trained_for = {name: method.trained_for for name, method in self.methods.items()}
-        trained_for |= {name: record.make_problem().minimises for name, record in self._own_records().items()}
+        for name, record in self._own_records().items():
+            objectives = record.objectives
+            trained_for[name] = problem.minimises if problem.minimises in objectives else ", ".join(objectives)
 
         names_by_objective: dict[str, list[str]] = {}
         for name, objective in trained_for.items():

@@ -8,18 +8,22 @@ from allocenv.core.instances.own_data import DataSplit, OwnData, split_folder
 from allocenv.problems.task.instance import NO_RULES, TaskInstance
 from allocenv.problems.task.instances.files import stated_rules
 from allocenv.problems.task.problem import TaskAllocation
-from allocenv.problems.task.report import describe_rules, longest_day
+from allocenv.problems.task.report import describe_rules
 from allocenv.utils.hashing import fingerprint
 
 
 def split(problem: TaskAllocation) -> DataSplit:
-    """Divide the files. Under the plain rules, training plays them whole, whatever limit suits generated episodes."""
+    """Divide the files. Under the plain rules, training plays them whole, whatever limit suits generated episodes.
+
+    A short run gives each environment fewer steps than a long day takes, so the days begin at random times.
+    """
     files = split_folder(problem)
     if not problem.is_plain:
         return files
 
     note = " ".join([files.note, *map(str, describe_rules(problem, problem.file_instances))])
-    return files._replace(settings={**files.settings, "train_params.step_limit": problem.max_steps}, note=note.strip())
+    episodes = {"train_params.step_limit": problem.max_steps, "train_params.random_start": True}
+    return files._replace(settings={**files.settings, **episodes}, note=note.strip())
 
 
 def checksums(instance: TaskInstance) -> list[str]:
@@ -44,5 +48,4 @@ OWN_DATA = OwnData(
     parts=tasks_of,
     parts_name="tasks",
     stated_params=stated_params,
-    longest_episode=longest_day,
 )

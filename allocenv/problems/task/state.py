@@ -137,11 +137,11 @@ def count_queued_tasks(state: State, row: int) -> int:
     return int(state.n_opened_late[row] + (unopened_arrivals < state.now[row] - EPSILON).sum())
 
 
-def mean_response_time(state: State, row: int) -> float:
-    """Return the mean time from a task's arrival to the start of its work, over the finished tasks; 0 if none is."""
+def response_times(state: State, row: int) -> Array:
+    """Return the time from each finished task's arrival to the start of its work."""
     tasks = np.flatnonzero(state.done_at[row, : state.n_tasks[row]] < NEVER)
-    response_times = state.done_at[row, tasks] - state.task_work[row, tasks] - state.task_arrival[row, tasks]
-    return float(response_times.mean()) if len(tasks) else 0.0
+    times: Array = state.done_at[row, tasks] - state.task_work[row, tasks] - state.task_arrival[row, tasks]
+    return times
 
 
 def count_impossible_tasks(state: State, row: int) -> int:

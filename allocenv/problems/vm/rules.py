@@ -95,7 +95,7 @@ class ClusterRules(RuleSupport):
         return float(state.model.unit[row])
 
     def obedient_solvers(self, problem: Any) -> tuple[str, ...]:
-        return "look_ahead", "linear"
+        return "look_ahead", "linear", "shortest_drain"
 
     def refusal(self, problem: Any) -> str:
         if problem.places_vms:
@@ -108,6 +108,10 @@ class ClusterRules(RuleSupport):
 
     def suits_training(self, problem_class: Any, source: object) -> bool:
         return not (problem_class.changes_objective and source == "mixed")  # its sizes vary for the sake of chunks
+
+    def adapt(self, problem: Any, state: Any, row: int, pairs: BoolArray) -> None:
+        if problem.shows_drains:
+            state.drains.forbidden[row, : pairs.shape[0], : pairs.shape[1]] = pairs
 
     def restrict_slots(self, problem: Any, state: Any, row: int, pairs: BoolArray, slot_mask: BoolArray) -> None:
         _restrict_vms(state.model, row, pairs, slot_mask)

@@ -13,6 +13,7 @@ from allocenv.problems.vm.instances.sources import GOOGLE_PARTS, REAL_SNAPSHOTS
 from allocenv.problems.vm.overloads import overload_notes
 from allocenv.problems.vm.own_data import OWN_DATA
 from allocenv.problems.vm.problem import VMRescheduling
+from allocenv.problems.vm.reward.objective import Objective
 from allocenv.problems.vm.solvers.large.divide_and_conquer import divide_if_large, is_large
 from allocenv.problems.vm.solvers.linear import is_tuned_for
 from allocenv.problems.vm.solvers.look_ahead import LookAhead
@@ -26,6 +27,8 @@ ORIGINS = {
     **dict.fromkeys([*REAL_SNAPSHOTS, *GOOGLE_PARTS], origin.REAL),
 }
 
+GENERAL_OBJECTIVES = ("empty", "balance", "fill")  # those of the pretrained agent `vm_general`
+
 IGNORED_MOVE_PRICE = Note(
     "the objective leaves out move_price, so the ranking favours methods that ignore it, as the episodes of our "
     "pretrained agents do. To compare methods at equal cost, limit max_moves instead.",
@@ -37,9 +40,11 @@ def baselines(problem: VMRescheduling) -> Baselines:
     """Return the main baselines. The planner combines search and the exact solver, so neither does better."""
     solvers = solvers_for(problem)
     pretrained = "two_stage" if problem.has_engineered_graph else "vmr2l"
+    if Objective.parse(problem.objective).name in GENERAL_OBJECTIVES:
+        pretrained = "general"
     shared = Baselines("random", "greedy", "planner", pretrained)
     if not problem.places_vms and "look_ahead" not in solvers:  # as for emptying or balancing
-        return shared._replace(rivals=("fewest_first",))
+        return shared._replace(rivals=("fewest_first", "shortest_drain"))
 
     rule = "look_ahead"
     if problem.places_vms:
@@ -77,6 +82,7 @@ SPEC = ProblemSpec(
         **{name: {"objective": "cpu:16"} for name in SINGLE_NODE_SOLVERS},
         "linear": {"observation": "full", "objective": "cpu:16"},
         "fewest_first": {"objective": "empty"},
+        "shortest_drain": {"objective": "empty"},
         "emptying": {"objective": "empty", "goal": None},
         **{name: {"objective": "pending"} for name in ("ejection", "room")},
     },

@@ -71,3 +71,14 @@ def test_a_value_that_the_files_state_beats_an_inherited_one(problem, with_input
     params = second_round(problem, first, settings, data).config.params
 
     assert (params.get("speed"), params.get("horizon")) == (None, 500.0)
+
+
+@pytest.mark.parametrize(
+    ("objective", "name"),
+    [("empty", "vm/empty"), ("balance", "vm/balance"), ("fill", "vm/fill"), ("cpu:16 + empty", "vm/vmr2l")],
+)
+def test_an_objective_without_a_graph_gets_the_config_that_suits_it(objective, name):
+    adapted = adapt(ConfigLayers.read("vm", {"objective": objective}), None, planners_params)
+
+    assert adapted.config.recipe == RunConfig.load(name, {"objective": objective}).recipe
+    assert any(name in note for note in adapted.notes)

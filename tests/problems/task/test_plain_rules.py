@@ -10,9 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import allocenv
-from allocenv.agents.base import build_agent
-from allocenv.agents.config import RunConfig
-from allocenv.agents.training.preflight import dry_run
+from allocenv.agents.config.layers import ConfigLayers
+from allocenv.agents.engines.fine_tuning import adapt
 from allocenv.core.batch import Batch
 from allocenv.core.solving.rollout import rollout
 from allocenv.heuristics import random_legal
@@ -21,6 +20,7 @@ from allocenv.problems.task.instance import build_instance
 from allocenv.problems.task.instances.files import read_instance
 from allocenv.problems.task.problem import TaskAllocation
 from allocenv.problems.task.teams.bounds import upper_bound
+from allocenv.tools.registry import planners_params
 from allocenv.utils.errors import UserError
 from allocenv.utils.notes import Weight, with_weight
 from tests.support.notes import weights, words
@@ -325,19 +325,39 @@ def test_fine_tuning_plays_whole_days(caplog):
     assert "step_limit" not in caplog.text
 
 
-@pytest.mark.parametrize(("agent", "n_envs", "steps_per_decision"), [("two_stage", 4, 1), ("maskable_ppo", 2, 2)])
-@pytest.mark.parametrize("is_short", [True, False])
-def test_a_training_that_ends_before_a_day_does_says_how_many_steps_it_needs(
-    agent, n_envs, steps_per_decision, is_short, caplog
-):
-    n_decisions = n_envs * 121
-    n_steps = n_decisions * steps_per_decision - is_short
-    overrides = {"source": write_busy_day(0), "train.n_envs": n_envs, "train.total_steps": n_steps}
-    config = RunConfig.load(f"task/{agent}", overrides)
+def test_training_on_a_folder_begins_its_days_at_random_times_and_validation_does_not():
+    for seed in range(3):
+        write_busy_day(seed)
+    config = adapt(ConfigLayers.read("task", {}), "days", planners_params).config
 
-    dry_run(config, config.make_problem(), is_resumed=False, build_agent_fn=build_agent)
+    def first_values(problem):
+        return {problem.sample_instance(np.random.default_rng(seed)).value[0] for seed in range(40)}
 
-    assert (f"--steps {n_decisions}." in caplog.text) == ("evening" in caplog.text) == is_short
+    assert len(first_values(config.make_problem())) > 20
+    assert len(first_values(config.make_validation_problem())) == 2
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_day_from_a_random_time_has_the_same_tasks_in_the_same_span(seed):
+    day = read_instance(write_busy_day(seed))
+    rotated = TaskAllocation.on(day, random_start=True).sample_instance(np.random.default_rng(seed))
+
+    first = int(np.flatnonzero(day.value == rotated.value[0])[0])
+    for name in ("value", "need", "task_xy", "work", "task_rate", "owner"):
+        np.testing.assert_array_equal(getattr(rotated, name), np.roll(getattr(day, name), -first, axis=0))
+    assert rotated.task_name(0) == day.task_name(first)
+    np.testing.assert_allclose(rotated.arrival[[0, -1]], day.arrival[[0, -1]])
+    np.testing.assert_allclose(np.sort(np.diff(rotated.arrival)), np.sort(np.diff(day.arrival)), atol=1e-9)
+
+
+def test_the_table_shows_the_longest_wait():
+    write_day([{}], [{"work": 7}, {"work": 7}, {"work": 7}])
+
+    results = evaluate()
+
+    (row,) = results.rows
+    assert (row.metrics["response"], row.metrics["longest_wait"]) == (7, 14)
+    assert "longest" in str(results)
 
 
 # Teams

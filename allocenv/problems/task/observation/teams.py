@@ -2,7 +2,7 @@
 
 In the `Observation`, `slots` describes the team proposed for each task bin, followed by one entry for waiting, and
 `bins` describes the task bins. Times are in tenths of the horizon. Costs and values are in units of the mean value of
-the tasks that have been opened so far.
+the tasks that have been opened so far. Under the plain rules, `offers.py` then changes the times and the values.
 """
 
 import numpy as np
@@ -57,11 +57,12 @@ def observe(
     wait = proposals.is_legal.shape[1]
     for row in range(lo, hi):
         params = row_params(shared, state, row)
+        time_unit = TIME_UNIT * params.horizon
         for task_bin in range(state.n_bins[row]):
             if state.phase[row, task_bin] == EMPTY:
                 out.bins[row, task_bin, IS_EMPTY] = 1.0
             else:
-                _describe_task(params, state, scratch, row, task_bin, out.bins[row, task_bin])
+                describe_task(params, state, scratch, row, task_bin, time_unit, out.bins[row, task_bin])
 
             if proposals.is_legal[row, task_bin]:
                 out.slot_mask[row, task_bin] = True
@@ -74,7 +75,7 @@ def observe(
         out.slots[row, wait, IS_WAITING] = 1.0
 
         time_to_refill = refill_time(params, state.now[row]) - state.now[row]
-        out.context[row, TIME_TO_REFILL] = 2.0 * min(time_to_refill / (TIME_UNIT * params.horizon), 1.0)
+        out.context[row, TIME_TO_REFILL] = 2.0 * min(time_to_refill / time_unit, 1.0)
 
 
 @kernel
@@ -100,10 +101,10 @@ def _describe_team(
 
 
 @kernel
-def _describe_task(
-    params: Params, state: State, scratch: Scratch, row: int, task_bin: int, features: FloatArray
+def describe_task(
+    params: Params, state: State, scratch: Scratch, row: int, task_bin: int, time_unit: float, features: FloatArray
 ) -> None:
-    time_unit = TIME_UNIT * params.horizon
+    """Write the features of a bin that holds a task, [G]."""
     grace_left = (state.decay_start[row, task_bin] - state.now[row]) / time_unit
     features[TASK_VALUE] = min(state.bin_value[row, task_bin] / state.value_unit[row], 4.0)
     features[GRACE_LEFT] = clip(grace_left, -1.0, 1.0) if params.decay < 1.0 else 1.0

@@ -119,7 +119,7 @@ def write_team_features(params: Params, state: State, scratch: Scratch, row: int
         Whether the team may leave: it earns more than it costs, and finishes within the horizon. If not, nothing is
         written.
     """
-    cost, opportunity_cost, max_travel, mean_travel = _summarise_team(params, state, scratch, row, task_bin)
+    cost, opportunity_cost, max_travel, mean_travel = summarise_team(params, state, scratch, row, task_bin)
     now = state.now[row]
     finish_time = now + max_travel + state.task_work[row, state.bin_task[row, task_bin]]
     value = value_at(params, state, row, task_bin, finish_time)
@@ -149,12 +149,12 @@ def write_team_features(params: Params, state: State, scratch: Scratch, row: int
         features[QUEUE_EMPTY] = 1.0
 
     _write_supply_features(state, scratch, row, task_bin, time_unit)
-    _write_products(features)
+    write_products(features)
     return True
 
 
 @kernel
-def _summarise_team(
+def summarise_team(
     params: Params, state: State, scratch: Scratch, row: int, task_bin: int
 ) -> tuple[float, float, float, float]:
     """Return the team's cost, its new members' savings for other tasks, and its longest and mean travel time."""
@@ -216,7 +216,7 @@ def _write_supply_features(state: State, scratch: Scratch, row: int, task_bin: i
 
 
 @kernel
-def _write_products(features: Array) -> None:
+def write_products(features: Array) -> None:
     """Write the products of features, which let a linear score adapt to the situation."""
     features[EXCESS_X_TIME_LEFT] = features[EXCESS] * features[TIME_LEFT]
     features[EXCESS_X_PRESSURE] = features[EXCESS] * features[PRESSURE]

@@ -10,8 +10,7 @@ The features are the same for every objective. They are of two sorts:
 
 The *plain* observation has only the amounts, as in VMR2L, and does not compute the look-ahead at all.
 
-**To add a feature**, append a line to its table below and assign that column in the matching `_describe_*` function.
-The sizes, spaces and reference page follow from the tables. Pretrained weights only fit the current columns.
+These are the columns of view 1. `general.py` appends those of later views, and is the place **to add a feature**.
 
 The amounts of VMs and machines are cached, and recomputed only for machines that have changed since the last
 observation. So they may depend only on the VM's own machine. The other features of VMs are written in every step.
@@ -234,7 +233,7 @@ def observe(
     """Write the observation of the rows `lo` to `hi - 1` into `out`, which starts as `Observation.zeros`."""
     write = _observe_plain if cache.is_plain else _observe
     write(weights, chunk_unit, state, cache, out, lo, hi)
-    out.slots[lo:hi] = cache.slots[lo:hi]
+    out.slots[lo:hi, :, : cache.slots.shape[2]] = cache.slots[lo:hi]
     out.bins[lo:hi] = cache.bins[lo:hi]
 
 

@@ -10,6 +10,7 @@ import numpy as np
 
 from allocenv.core import Array, FloatArray, Instance, IntArray, Problem
 from allocenv.core.batch import Batch
+from allocenv.core.observation import FIRST_VIEW
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving import clock
 from allocenv.core.solving.replay import best_solution
@@ -25,7 +26,8 @@ PRIORITY = 100.0  # a weight that outranks all tuned ones
 
 MAX_BONUS = 0.5  # for `Completion`
 
-_INTERFACE = {"observation": columns.FULL}  # as a solver, the rule is the same whatever the agents observe
+# As a solver, the rule is the same whatever the agents observe.
+_INTERFACE = {"observation": columns.FULL, "view": FIRST_VIEW}
 
 # The costs that the counted clock charges
 SECONDS_PER_STEP = 2e-4  # in addition to `Problem.step_seconds`
@@ -124,11 +126,18 @@ class LookAhead:
 
 
 def follow_rule(
-    rule: Policy, name: str, problem: Problem, instance: Instance, options: SolverOptions, slowdown: float = 1.0
+    rule: Policy,
+    name: str,
+    problem: Problem,
+    instance: Instance,
+    options: SolverOptions,
+    slowdown: float = 1.0,
+    view: int = FIRST_VIEW,
 ) -> Solution:
     """Follow a rule for one episode or until the time is up, and drop trailing moves that do not pay off.
 
-    The counted clock takes each step to last `slowdown` times as long as one of `look_ahead`.
+    The counted clock takes each step to last `slowdown` times as long as one of `look_ahead`. The rule reads
+    the full observation in this `view`.
     """
     start_time = clock.tick()
     step_seconds = slowdown * (SECONDS_PER_STEP + problem.step_seconds(instance))
@@ -136,7 +145,7 @@ def follow_rule(
     def should_stop() -> bool:
         return options.stop() or clock.charge(step_seconds) - start_time > options.seconds
 
-    (episode,) = rollout(with_interface(problem, _INTERFACE), [instance], rule, stop=should_stop)
+    (episode,) = rollout(with_interface(problem, _INTERFACE | {"view": view}), [instance], rule, stop=should_stop)
     returns = np.cumsum([0.0, *episode.rewards])
     best_prefix = episode.actions[: returns.argmax()]
     return best_solution(problem, instance, best_prefix, name, start_time, options.start)

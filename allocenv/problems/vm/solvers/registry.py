@@ -32,6 +32,7 @@ from allocenv.problems.vm.solvers.packing.reachable import REACHABLE_TIME_FRACTI
 from allocenv.problems.vm.solvers.packing.room import make_room
 from allocenv.problems.vm.solvers.packing.savings import disruption_of, maximise_savings
 from allocenv.problems.vm.solvers.ruin_recreate import ruin_and_recreate
+from allocenv.problems.vm.solvers.shortest_drain import solve_by_drains
 
 # The attempt to prove that no more waiting VMs can be placed
 PROOF_TIME_FRACTION = 0.5
@@ -243,7 +244,13 @@ SINGLE_NODE_SOLVERS = SOLVERS | {
 }
 GRAPH_SOLVERS = SINGLE_NODE_SOLVERS | {"linear": SolverSpec(solve_linearly, "start")}
 
-EMPTYING_TO_GOAL_SOLVERS = {"fewest_first": SolverSpec(as_solver("fewest_first", _fewest_first), "quick")} | SOLVERS
+# For sums of objectives, and for chunks that span NUMA nodes
+SUM_SOLVERS = SOLVERS | {"look_ahead": SINGLE_NODE_SOLVERS["look_ahead"]._replace(role="none")}
+
+EMPTYING_TO_GOAL_SOLVERS = {
+    "fewest_first": SolverSpec(as_solver("fewest_first", _fewest_first), "quick"),
+    "shortest_drain": SolverSpec(solve_by_drains, "none"),
+} | SOLVERS
 
 # Emptying machines requires tight packing, which takes more than a few moves of foresight.
 EMPTYING_SOLVERS = EMPTYING_TO_GOAL_SOLVERS | {
@@ -258,7 +265,7 @@ BALANCING_SOLVERS = {"greedy": SolverSpec(_balance_greedily, "quick"), "ruin_rec
 # remainders of such chunks.
 FILL_SOLVERS = {
     "greedy": SOLVERS["greedy"],
-    "look_ahead": SINGLE_NODE_SOLVERS["look_ahead"]._replace(role="none"),
+    "look_ahead": SUM_SOLVERS["look_ahead"],
     "ruin_recreate": SOLVERS["ruin_recreate"],
 }
 
@@ -275,6 +282,7 @@ DESCRIPTIONS = {
     "greedy": "always makes the move with the best immediate gain",
     "best_fit": "like greedy, but also prefers moves that leave almost nothing free, or almost a chunk",
     "fewest_first": "with objective=empty: empties the machines with the fewest VMs into those that stay",
+    "shortest_drain": "with objective=empty: empties the machine that takes the fewest moves, and makes room for that",
     "look_ahead": "makes the move with the best gain, counting that of the moves that could follow",
     "linear": "ranks the moves by a tuned weighted sum of the graph's features",
     "filter_score": "moves the VM that causes the most fragments (HA in VMR2L, EuroSys 2025)",
@@ -301,7 +309,7 @@ def solvers_for(problem: VMRescheduling) -> dict[str, SolverSpec]:
         return GRAPH_SOLVERS if problem.has_engineered_graph else SINGLE_NODE_SOLVERS
     if _only_empties(problem):
         return EMPTYING_SOLVERS if problem.goal is None else EMPTYING_TO_GOAL_SOLVERS
-    return SOLVERS
+    return SUM_SOLVERS
 
 
 def _only_empties(problem: VMRescheduling) -> bool:

@@ -19,7 +19,10 @@ from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.solvers.actions import actions_of, moves_of
 from allocenv.problems.vm.solvers.registry import solvers_for
 
-HEURISTICS = ("greedy", "best_fit", "fewest_first", "look_ahead", "linear", "filter_score", "ejection")
+HEURISTICS = (
+    *("greedy", "best_fit", "fewest_first", "shortest_drain"),
+    *("look_ahead", "linear", "filter_score", "ejection"),
+)
 
 
 class PlanFollower:
