@@ -61,7 +61,7 @@ def test_a_run_of_task_and_those_that_start_from_it_keep_its_view(problem, is_ol
     assert adapted(problem, {"init": "run", "view": 2}).make_problem().view == 2
 
 
-@pytest.mark.parametrize("problem", ["vm", "budget/rounds", "allocenv.examples.knapsack:Knapsack"])
+@pytest.mark.parametrize("problem", ["vm", "budget/rounds", "allocenv.examples.bin_packing:BinPacking"])
 def test_the_migration_leaves_other_problems_as_they_are(problem):
     config = RunConfig.load(problem)
 

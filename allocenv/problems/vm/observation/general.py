@@ -4,7 +4,7 @@ View 1 was made for chunks. It does not say what the objective is. It clips the 
 then look alike, and it shows no gain on a machine that takes more than five moves to empty.
 
 A *share* compares a gain with the best one on offer. It is raised to a power, so that near misses stand out.
-`drains.py` explains drains. The columns that do not concern the objective are 0.
+`drains/state.py` explains drains. The columns that do not concern the objective are 0.
 
 **To add a feature**, append a line with a new view to its table, and write that column if the array is wide enough. The
 sizes, spaces and reference page follow from the tables.
@@ -15,7 +15,8 @@ from allocenv.core.observation import FeatureTable
 from allocenv.jit import kernel
 from allocenv.problems.vm.model import NO_VARIANT, State, is_legal
 from allocenv.problems.vm.observation import arrays
-from allocenv.problems.vm.observation.drains import NEVER, Drains, NoDrains, update_drains
+from allocenv.problems.vm.observation.drains.search import update_drains
+from allocenv.problems.vm.observation.drains.state import NEVER, Drains, NoDrains, order_of
 from allocenv.problems.vm.observation.look_ahead import NO_PM, TOLERANCE, Outlook, has_migrated, value_after
 from allocenv.problems.vm.reward.objective import CompiledObjective
 
@@ -34,6 +35,8 @@ VM_DRAIN_RANK = SLOT_FEATURES.add("1 / the rank of that drain by its moves and l
 VM_IS_BLOCKER = SLOT_FEATURES.add("its drain empties another machine", view=VIEW)
 VM_DRAIN_STEPS = SLOT_FEATURES.add("the moves of its drain / the steps left", view=VIEW)
 VM_DRAIN_ROOM = SLOT_FEATURES.add("the largest share of a free resource that the drain it begins uses up", view=VIEW)
+VM_DRAIN_SPOILS = SLOT_FEATURES.add("the share of that drain's moves to machines that are easy to empty", view=VIEW)
+VM_DRAIN_LEFTOVER = SLOT_FEATURES.add("the root of what that drain leaves free on its targets", view=VIEW)
 
 PLACEMENT_FEATURES = FeatureTable(arrays.FEATURE_NAMES.placements)
 TARGET_GAIN_SHARE = PLACEMENT_FEATURES.add("the share of the move's gain, among the moves of the VM", view=VIEW)
@@ -177,16 +180,17 @@ def _describe_drains(state: State, drains: Drains, out: FloatArray, lo: int, hi:
                 out[row, vm, VM_BEGINS_DRAIN] = shortest / length
                 out[row, vm, VM_DRAIN_RANK] = 1 / _rank_of(state, drains, row, pm)
                 out[row, vm, VM_DRAIN_ROOM] = _room_used(state, drains, row, pm)
+                out[row, vm, VM_DRAIN_SPOILS] = drains.n_spoiled[row, pm] / length
+                out[row, vm, VM_DRAIN_LEFTOVER] = drains.leftover[row, pm] ** 0.5
 
 
 @kernel
 def _rank_of(state: State, drains: Drains, row: int, pm: int) -> int:
     """Return the rank of the machine's drain, from 1, by its moves and then by the machine's load."""
-    key = drains.length[row, pm] + drains.effort[row, pm] % 1
     rank = 1
     for other in range(state.alloc.n_bins[row]):
         if drains.length[row, other] > 0:
-            rank += drains.length[row, other] + drains.effort[row, other] % 1 < key
+            rank += order_of(drains, row, other) < order_of(drains, row, pm)
     return rank
 
 

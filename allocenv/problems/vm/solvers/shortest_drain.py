@@ -1,6 +1,6 @@
 """The rule `shortest_drain`: begin to empty the machine that takes the fewest moves, counting those that make room.
 
-It reads the drains of `observation/drains.py` from the agent's observation, so it is the baseline for agents to beat
+It reads the drains of `observation/drains/` from the agent's observation, so it is the baseline for agents to beat
 when they empty machines.
 """
 
