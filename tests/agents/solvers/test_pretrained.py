@@ -12,12 +12,14 @@ from allocenv.agents.files.model_cards import model_cards, weights_file
 from allocenv.agents.files.weights import read_exported
 from allocenv.agents.loading.export import reference_objectives
 from allocenv.agents.solvers.pretrained import _solver_name, pretrained_solvers
+from allocenv.agents.solvers.suitability import interface_of
+from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.replay import replay
 from allocenv.core.solving.solver import SolverOptions
 from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.problems.registry import PROBLEMS, make_problem, spec_of
 from allocenv.problems.task.problem import TaskAllocation
-from allocenv.problems.vm.observation import arrays as observation
+from allocenv.problems.vm.observation import general
 
 N_INSTANCES = 4
 TRAINED_ON_REAL_DATA = {"storage_migration"}
@@ -66,6 +68,7 @@ def test_a_model_card_lists_its_outside_data_or_says_that_it_has_none(name):
 def test_a_pretrained_agent_acts_legally_and_beats_random_play(name):
     card = model_cards()[name]
     problem = make_problem(card["problem"], **card["offer"]["params"])
+    problem = with_interface(problem, interface_of(card, problem))
     excerpt = spec_of(problem).report.excerpt
     instances = [excerpt(instance) for _, instance in islice(problem.instance_set("test"), N_INSTANCES)]
     problem = problem.for_instances(instances)
@@ -91,13 +94,13 @@ def test_weights_for_another_preset_are_not_available():
 def test_weights_for_other_features_are_not_available(monkeypatch):
     assert pretrained_solvers(make_problem("vm"))
 
-    names = observation.FEATURE_NAMES
-    monkeypatch.setitem(observation.FEATURES_BY_OBSERVATION, "full", names._replace(slots=(*names.slots, "new")))
+    names = general.FEATURE_NAMES
+    monkeypatch.setattr(general, "FEATURE_NAMES", names._replace(slots=("new", *names.slots)))
     assert not pretrained_solvers(make_problem("vm"))
 
 
 def test_a_pretrained_agent_brings_its_own_actions():
-    assert pretrained_solvers(TaskAllocation("rbf"))["preassign"].interface == {"action": "entity"}
+    assert pretrained_solvers(TaskAllocation("rbf"))["preassign"].interface == {"action": "entity", "view": 1}
 
 
 def test_a_subclass_of_a_problem_inherits_its_pretrained_agents():

@@ -4,7 +4,8 @@ View 1 was made for chunks. It does not say what the objective is. It clips the 
 then look alike, and it shows no gain on a machine that takes more than five moves to empty.
 
 A *share* compares a gain with the best one on offer. It is raised to a power, so that near misses stand out.
-`drains/state.py` explains drains. The columns that do not concern the objective are 0.
+`drains/state.py` explains drains. A slot shows none that another beats in both moves and load, since an agent gets
+too weak a signal to learn that order. The columns that do not concern the objective are 0.
 
 **To add a feature**, append a line with a new view to its table, and write that column if the array is wide enough. The
 sizes, spaces and reference page follow from the tables.
@@ -35,6 +36,7 @@ VM_DRAIN_RANK = SLOT_FEATURES.add("1 / the rank of that drain by its moves and l
 VM_IS_BLOCKER = SLOT_FEATURES.add("its drain empties another machine", view=VIEW)
 VM_DRAIN_STEPS = SLOT_FEATURES.add("the moves of its drain / the steps left", view=VIEW)
 VM_DRAIN_ROOM = SLOT_FEATURES.add("the largest share of a free resource that the drain it begins uses up", view=VIEW)
+VM_DRAIN_LOAD = SLOT_FEATURES.add("the load that this drain moves off its machine, x / (1 + x)", view=VIEW)
 VM_DRAIN_SPOILS = SLOT_FEATURES.add("the share of that drain's moves to machines that are easy to empty", view=VIEW)
 VM_DRAIN_LEFTOVER = SLOT_FEATURES.add("the root of what that drain leaves free on its targets", view=VIEW)
 
@@ -169,7 +171,7 @@ def _describe_drains(state: State, drains: Drains, out: FloatArray, lo: int, hi:
 
         for vm in range(alloc.n_items[row]):
             pm = drains.drained_pm[row, vm]
-            if pm == NO_PM:
+            if pm == NO_PM or _is_outdone(state, drains, row, pm):
                 continue
 
             length = drains.length[row, pm]
@@ -179,9 +181,20 @@ def _describe_drains(state: State, drains: Drains, out: FloatArray, lo: int, hi:
             if drains.is_first[row, vm]:
                 out[row, vm, VM_BEGINS_DRAIN] = shortest / length
                 out[row, vm, VM_DRAIN_RANK] = 1 / _rank_of(state, drains, row, pm)
+                out[row, vm, VM_DRAIN_LOAD] = drains.effort[row, pm] % 1
                 out[row, vm, VM_DRAIN_ROOM] = _room_used(state, drains, row, pm)
                 out[row, vm, VM_DRAIN_SPOILS] = drains.n_spoiled[row, pm] / length
                 out[row, vm, VM_DRAIN_LEFTOVER] = drains.leftover[row, pm] ** 0.5
+
+
+@kernel
+def _is_outdone(state: State, drains: Drains, row: int, pm: int) -> bool:
+    """Return whether a drain that ranks higher empties a machine with no more load."""
+    for other in range(state.alloc.n_bins[row]):
+        ranks_higher = drains.length[row, other] > 0 and order_of(drains, row, other) < order_of(drains, row, pm)
+        if ranks_higher and drains.effort[row, other] % 1 <= drains.effort[row, pm] % 1:
+            return True
+    return False
 
 
 @kernel

@@ -51,7 +51,11 @@ def assert_drains_match_the_reference(start, batch):
     drains = batch.state.drains
     n_blockers = 0
 
-    for pm in np.flatnonzero(drains.length[0]):
+    pms = np.flatnonzero(drains.length[0])
+    keys = list(zip(drains.length[0, pms], (drains.effort[0, pms] % 1).round(9), strict=True))
+
+    for pm, key in zip(pms, keys, strict=True):
+        is_shown = not any(other < key and other[1] <= key[1] for other in keys)
         moves = ReferenceDrain(start, cluster, drains.is_spared[0], pm).moves()
         assert len(moves) == drains.length[0, pm] <= batch.state.model.steps_left[0]
         assert vm_reference.is_legal(cluster, vm_reference.home(cluster), *moves[0])
@@ -62,8 +66,9 @@ def assert_drains_match_the_reference(start, batch):
             if drains.drained_pm[0, vm] == pm:
                 features = obs.slots[0, vm]
                 assert drains.target[0, vm].tolist() == [target, variant]
-                assert (features[general.VM_DRAIN_RANK] > 0) == (index == 0)
-                assert features[general.VM_IS_BLOCKER] == (cluster.bin_of[vm] != pm)
+                assert (features[general.VM_DRAIN_RANK] > 0) == (is_shown and index == 0)
+                assert features[general.VM_IS_BLOCKER] == (is_shown and cluster.bin_of[vm] != pm)
+                assert features[general.VM_DRAIN_SHARE] == pytest.approx(is_shown * min(keys)[0] / len(moves))
                 n_blockers += cluster.bin_of[vm] != pm
 
     assert obs.slots[0, -1, general.VM_DRAIN_SHARE] == (not drains.length.any())
@@ -107,12 +112,22 @@ def test_the_rule_follows_a_chain_of_blockers_if_the_moves_suffice(max_moves, n_
     assert (episode.metrics["emptied"], episode.metrics["moves"]) == (n_emptied, 3 * n_emptied)
 
 
-def test_drains_go_around_the_pairs_that_a_subclass_forbids():
-    @dataclass(frozen=True)
-    class NotToTheTightest(VMRescheduling):
-        def forbidden(self, s):
-            return np.tile(s.machine_names == "p1", (len(s.vm_names), 1))
+@dataclass(frozen=True)
+class NotToTheTightest(VMRescheduling):
+    def forbidden(self, s):
+        return np.tile(s.machine_names == "p1", (len(s.vm_names), 1))
 
+
+def test_the_rule_empties_machines_under_a_constraint():
+    problem = NotToTheTightest.on(cluster_of([2], [-8], [-5]), objective="empty")
+
+    rows = allocenv.evaluate(problem, against="heuristic", limit=1, progress=False).rows
+
+    (row,) = (row for row in rows if row.method == "shortest_drain")
+    assert (row.metrics["emptied"], row.metrics["illegal"]) == (1, 0)
+
+
+def test_drains_go_around_the_pairs_that_a_subclass_forbids():
     cluster = cluster_of([2], [-8], [-5])
 
     assert shortest_drain(batch_on(cluster)).tolist() == [[0, 1]]

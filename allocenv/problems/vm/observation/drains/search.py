@@ -22,6 +22,7 @@ ENOUGH_TRIED_MOVES = 200  # the same once one has worked
 MAX_FOUND = 8  # drains
 MAX_EXTRA_MOVES = 4  # of a drain, beyond the shortest so far
 
+LOAD_GRID = 2.0**20  # loads are rounded, so that equal ones stay equal whatever the order of their sums
 UNKNOWN = -1
 
 
@@ -202,7 +203,7 @@ def _estimate_effort(state: State, outlook: Outlook, drains: Drains, row: int, p
                 drains.room_moves[row, kind] = easiest_room(state, drains, row, vm, NO_PM)[0]
             n_moves += max(drains.room_moves[row, kind], 1)
         vm = state.alloc.next_held[row, vm]
-    return n_moves + load / (1.0 + load)
+    return n_moves + float(np.floor(LOAD_GRID * load / (1.0 + load))) / LOAD_GRID
 
 
 @kernel
