@@ -64,7 +64,7 @@ class FeatureNames(NamedTuple):
 
     def in_view(self, view: int) -> "FeatureNames":
         """Return the columns that a view has. They are the first ones of each array."""
-        return self._make(tuple(name for name in names if _view_of(name) <= view) for names in self)
+        return FeatureNames._make(tuple(name for name in names if _view_of(name) <= view) for names in self)
 
 
 def validate_view_number(view: int, newest: int) -> None:
