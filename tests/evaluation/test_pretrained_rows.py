@@ -167,3 +167,12 @@ def test_a_run_that_began_before_the_agent_was_replaced_resumes_and_has_no_start
 
     assert allocenv.load(run / "checkpoints" / "last").checkpoint.step >= 2 * step
     assert start_row(run / "checkpoints" / "last") == ""
+
+
+def test_a_note_says_why_the_pretrained_agent_cannot_play_although_you_have_asked_for_it():
+    params = {"objective": "empty", "observation": "plain", "n_pms": 4}
+
+    results = allocenv.evaluate("vm", against="greedy,pretrained", limit=1, params=params, progress=False)
+
+    assert list(results.methods) == ["greedy"]
+    assert "is left out" in words(results.notes)

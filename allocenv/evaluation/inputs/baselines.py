@@ -89,10 +89,14 @@ def choose_baselines(
 
 
 def unsuited_agent(problem: Problem, against: Against) -> str | None:
-    """Return the row of the pretrained agent that would play unasked, if it is left out because it does not suit."""
+    """Return the row of the main pretrained agent if it is left out: it does not suit, or is wanted and cannot play."""
     baselines_for = spec_of(problem).report.baselines
-    row = baselines_for(problem).pretrained if baselines_for and against.has_default_agent else None
-    return row if row and row_suitability(row, problem).objection else None
+    row = baselines_for(problem).pretrained if baselines_for else None
+    if row is None or not (against.has_default_agent or against.has_pretrained_role):
+        return None
+
+    can_play, objection = row_suitability(row, problem)
+    return row if not can_play or (objection and against.has_default_agent) else None
 
 
 def row_suitability(row: str, problem: Problem) -> Suitability:
