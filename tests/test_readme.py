@@ -29,6 +29,7 @@ SAMPLE_OPTIONS = {
     "storage-instances": "--limit 1 --against slow_only,lru,frequency,two_stage",
     "storage-real": "--limit 1 --against heat,two_stage",
     "storage-real-migration": "--limit 1 --against heat,migration",
+    "storage-workstations": "--limit 1 --against heat,no_prefetch",
     "task-instances-teams": "--limit 1 --against linear_cma,tuned_patience,greedy",
     "task-members": "--limit 1 --against members,linear_cma,greedy",
     "missions-aircraft": "--limit 2 --against critical_path,linear,two_stage",

@@ -56,7 +56,11 @@ BLOCKS: dict[str, Callable[[], str]] = {
     ),
     "storage-migration": partial(
         by_test_set,
-        {"real_migration": "storage-real-migration", "hosting": "hosting-migration"},
+        {
+            "workstations": "storage-workstations",
+            "real_migration": "storage-real-migration",
+            "hosting": "hosting-migration",
+        },
         {"linear": ["linear"], "readahead": ["readahead"], "oracle": ["oracle_prefetch"]},
     ),
     "online-agents": online_agents.table,
