@@ -112,7 +112,7 @@ def train(
         and `load` the best. Of several problems, take one as in `result.problems["vm"]`.
 
     Raises:
-        UserError: a setting is invalid or would have no effect, or the `name` is that of a run with another config.
+        UserError: a setting is invalid or would have no effect, or the `name` belongs to a run with another config.
             Nothing has been written then.
         KeyboardInterrupt: training was interrupted. The same call resumes it.
     """
@@ -203,7 +203,7 @@ def load(source: object) -> Agent:
     Warning:
         SB3's .zip files contain pickles, which can run arbitrary code: load only files you trust. allocenv's own files
         contain no code, but a config may name classes. Those that are stored with it are imported only within
-        `trust_code`; installed ones and those in the working folder always are.
+        `trust_code`; installed ones and the working folder's always are.
 
     Raises:
         UserError: the source is none of these, or its files are damaged.
@@ -296,12 +296,12 @@ def evaluate(
             of your script or notebook, but not what it has changed in imported modules.
         engine: `"local"` or `"ray"`.
         address: the Ray cluster's address; by default one is started on this machine.
-        params: problem parameters. They override those of a run that is given as `problem`. The `agents` have no
+        params: problem parameters. They override a run that is given as `problem`. The `agents` have no
             influence on them, so all agents get the same instances.
         more_params: further problem parameters as keyword arguments, such as `n_pms=10`.
 
     Returns:
-        The `Results`, if everything has one setting. Otherwise a `ResultsByProblem`, with those of each setting.
+        The `Results`, if everything has one setting. Otherwise a `ResultsByProblem`, with a table for each setting.
 
     Raises:
         UserError: an argument is invalid or would have no effect on one of the settings, or an agent does not fit the
@@ -461,7 +461,7 @@ def watch(
         instances: as for `evaluate`; by default the test set.
         frames: the most frames. A longer episode skips decisions.
         progress: whether to show a progress bar.
-        params: problem parameters. They override those of a run.
+        params: problem parameters. They override a run's own.
         more_params: further problem parameters as keyword arguments, such as `n_pms=10`.
 
     Raises:

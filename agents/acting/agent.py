@@ -74,7 +74,7 @@ class Agent(ABC):
         deterministic: bool = True,
         action_masks: ArrayLike | None = None,
     ) -> tuple[Any, AgentState]:
-        """Choose the next action among those that the observation's `action_mask` allows.
+        """Choose the next action that the observation's `action_mask` allows.
 
         Args:
             obs: a single observation from `allocenv.make`, or a batch of B from a vector environment. Its arrays

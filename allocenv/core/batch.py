@@ -30,7 +30,7 @@ class Batch(Generic[ProblemT]):
     """The state of `n` episodes, and the random generators that restart them.
 
     Each row has its own generator, seeded with `[seed, row]`. So row 0 of any batch equals the single environment bit
-    for bit, and neither the batch size nor the number of threads changes a row.
+    for bit, and a row does not depend on the batch size or the number of threads.
 
     Args:
         problem: the problem shared by all episodes.

@@ -92,7 +92,7 @@ def baseline_policy(env: gymnasium.Env[Any, Any], name: str = "heuristic", *, se
         seed: the seed of a baseline that acts at random.
 
     Raises:
-        UserError: the name is unknown, or that of a search, an oracle or a method that needs other actions.
+        UserError: the name is unknown, or names a search, an oracle or a method that needs other actions.
     """
     base_env = getattr(env, "unwrapped", None)
     if not isinstance(base_env, AllocEnv):

@@ -53,7 +53,7 @@ class BaseGraphNetwork(nn.Module, ABC):
 
     @abstractmethod
     def values(self, graph: Graph, encoding: Any, n_items: int) -> Tensor:
-        """Return the parts of the predicted returns, [B, n_items + 1]: that of each slot, and then the rest.
+        """Return the parts of the predicted returns, [B, n_items + 1]: one for each slot, and then the rest.
 
         Args:
             graph: the graph of B episodes.

@@ -151,7 +151,7 @@ _Getter: TypeAlias = Callable[["Graph"], Table]
 
 @dataclass(frozen=True, eq=False, repr=False)
 class Graph:
-    """The graphs of B episodes. Their decisions are exactly those that the masks of the environment allow.
+    """The graphs of B episodes. Their decisions are exactly what the masks of the environment allow.
 
     Args:
         schema: the types of nodes and edges, and the meaning of the features.

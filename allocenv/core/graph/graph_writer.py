@@ -71,7 +71,7 @@ class GraphWriter(NamedTuple):
     def add_node(
         self, node_type: int, features: ArrayLike, slot: int = NO_SLOT, bin: int = NO_BIN, stake: float = 0.0
     ) -> int:
-        """Add a node, and return its index among those of its type.
+        """Add a node, and return its index within its type.
 
         Args:
             node_type: the number of its type.
@@ -101,7 +101,7 @@ class GraphWriter(NamedTuple):
         add_edge(self, relation, int(receiver), int(sender), float(weight), int(label))
 
     def add_decision(self, slot: int, placement: int, node: int) -> None:
-        """Add a decision whose score is that of one choice. With many decisions, share menus instead.
+        """Add a decision that takes its score from one choice. With many decisions, share menus instead.
 
         Args:
             slot: the slot of the item.
@@ -127,7 +127,7 @@ class GraphWriter(NamedTuple):
         Args:
             slot: the slot of the item.
             menu: what `add_menu` has returned.
-            node: a node whose score is added to that of each option; by default none.
+            node: a node whose score is added to each option's; by default none.
             excluded_options: the indices of the options that are illegal for this item, which count up from `menu`.
         """
         add_pick(self, int(slot), int(menu), int(node))

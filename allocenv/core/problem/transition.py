@@ -14,7 +14,7 @@ MODEL = "model"  # the field in which some states keep their dynamics, apart fro
 class EpisodeState(Mapping[str, Array]):
     """The simulator's arrays for one episode, read-only and by name. Print it to see all names and shapes.
 
-    Every built-in problem has those of a `ResourceState`, such as `alloc.used`. Others may hold the hidden future.
+    Every built-in problem has the arrays of a `ResourceState`, such as `alloc.used`. Others may hold the hidden future.
     The next step overwrites them.
 
     Attributes:

@@ -40,9 +40,9 @@ class View:
         legal: whether each item may go to each place now, [I, P]. The episode ends when nothing is legal.
         cost: the objective so far, in any unit. Lower is better, and a decision's reward is the decrease.
         items: the features of the items by name, [I] each.
-        places: those of the places, [P] each.
-        pairs: those of putting an item in a place, [I, P] each. The values of illegal pairs are ignored.
-        context: those of the whole episode, a number each.
+        places: the features of the places, [P] each.
+        pairs: the features of putting an item in a place, [I, P] each. The values of illegal pairs are ignored.
+        context: the features of the whole episode, a number each.
         missing: how many more decisions a feasible plan needs. An episode that ends above 0 is a dead end.
             If a decision can wait, count all the work that is left, including arrivals that are still hidden. PPO needs
             that to judge a wait. No agent sees this number.

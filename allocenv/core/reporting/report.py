@@ -14,7 +14,7 @@ BEST_KNOWN = "best_known"  # a published result of this name counts as an entry 
 
 
 class Baselines(NamedTuple):
-    """The names of the methods that an evaluation shows by default. It skips those that do not suit the parameters.
+    """The names of the methods that an evaluation shows by default. It skips any that do not suit the parameters.
 
     Args:
         naive: the simplest sensible method, which scores 0.
@@ -24,7 +24,7 @@ class Baselines(NamedTuple):
         second_rule: a heuristic that is better than `rule` on some data even at the default parameters.
         rivals: heuristics that may be better than `rule` with other parameters or on other data. There they play too,
             and the best of them scores 1.
-        also_shown: further methods for the default table, such as that of the paper from which the problem comes.
+        also_shown: further methods for the default table, such as the method of the problem's paper.
     """
 
     naive: str

@@ -1,4 +1,4 @@
-"""The picture of an evaluation: an agent's episode, beside a chart of its objective and those of the baselines."""
+"""The picture of an evaluation: an agent's episode, beside a chart that compares it with the baselines."""
 
 import math
 from collections.abc import Iterator, Sequence

@@ -57,7 +57,7 @@ class TrainingTask:
         """Return a Gymnasium environment.
 
         Args:
-            options: those of `allocenv.make`, such as `graph`.
+            options: arguments of `allocenv.make`, such as `graph`.
         """
         self._validate_is_counted()
         return make(self.problem, **options)
@@ -67,7 +67,7 @@ class TrainingTask:
 
         Args:
             num_envs: the number of environments.
-            options: those of `allocenv.make_vec`, such as `autoreset_mode`.
+            options: arguments of `allocenv.make_vec`, such as `autoreset_mode`.
         """
         self._validate_is_counted()
         return make_vec(self.problem, num_envs, **options)
@@ -77,7 +77,7 @@ class TrainingTask:
 
         Args:
             n_envs: the number of environments.
-            options: those of `allocenv.make_sb3`, such as `seed`.
+            options: arguments of `allocenv.make_sb3`, such as `seed`.
         """
         self._validate_is_counted()
         return make_sb3(self.problem, n_envs, **options)
@@ -92,7 +92,7 @@ class TrainingTask:
         """Add the agent as it is now to the run's learning curve.
 
         Call it as often as you like. Once in each tenth of the budget, it scores the agent on validation instances, and
-        draws that in TensorBoard. This counts neither as decisions nor as training time, so the score is not returned.
+        draws that in TensorBoard. This counts as no decision and no training time, so the score is not returned.
 
         Args:
             agent: anything that `allocenv.load` accepts.

@@ -19,7 +19,7 @@ MAX_BUSY_FRACTION = 0.25
 class Limits(NamedTuple):
     """The limits of a run."""
 
-    tokens: int  # for all samples, including those of earlier runs
+    tokens: int  # for all samples, also from earlier runs
     max_tokens: int  # for one sample
     concurrency: int  # requests at a time
 

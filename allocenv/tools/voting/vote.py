@@ -44,7 +44,7 @@ class VoteResult(NamedTuple):
 
     Attributes:
         answers: the winner of each vote, or None if no sample gave an answer.
-        samples: the samples of each question, including those of earlier runs.
+        samples: the samples of each question, also from earlier runs.
         questions: the questions, with their ids.
         tokens: the tokens of all these samples.
         failures: the error message for each question id whose request has failed.
@@ -95,7 +95,7 @@ def vote(
         questions: the questions, as strings or as `Question(text, id, reference)`.
         sample: `sample(text, max_tokens)` generates one response of at most `max_tokens` tokens. It returns
             `(answer, tokens)`, with the answer None if there is none, or a `Sample`. It runs in a worker thread.
-        tokens: the budget of generated tokens, including those in the log. Prompts and failed requests do not count.
+        tokens: the budget of generated tokens, including the logged ones. Prompts and failed requests do not count.
         log: a file that gets a line of JSON per sample. If it exists, the run resumes from it. It is also a `source`
             for `train` and `evaluate`.
         max_tokens: the limit for one sample; by default, the rest of the budget.

@@ -61,7 +61,7 @@ def check_vm(
         out: the folder for the rest of the plan, with extra moves for VMs left on drained machines.
         export: the style of migration commands to write to `out`, if any.
         allow: further kinds of VMs and pods that may move, such as `"jobs"`, as for `allocenv plan vm --allow`.
-        overcommit: the most vCPUs per physical core; by default that of the plan.
+        overcommit: the most vCPUs per physical core; by default the plan's.
         format: the snapshot's format; by default it is detected.
 
     Raises:
