@@ -6,12 +6,14 @@ from operator import gt
 from typing import Annotated, Any, NamedTuple, TypeVar, get_args, get_origin, get_type_hints
 
 import numpy as np
-from numpy.typing import DTypeLike
+from numpy.typing import ArrayLike, DTypeLike
 
 from allocenv.core.types import Array, State
 from allocenv.utils.errors import UserError
 
 Record = TypeVar("Record")
+
+MAX_INDEX = 2**31 - 1
 
 
 class _ArrayField(NamedTuple):
@@ -92,6 +94,12 @@ def take_rows(state: State, rows: Array) -> State:
     )
 
 
+def spread_row(state: State, source: int, rows: slice) -> None:
+    """Overwrite these rows with copies of one row."""
+    for _, array in named_arrays(state):
+        array[rows] = array[source]
+
+
 def copy_arrays(state: State) -> dict[str, Array]:
     """Return a copy of every array, keyed by its dotted field name."""
     return {name: array.copy() for name, array in named_arrays(state)}
@@ -109,3 +117,20 @@ def load_arrays(state: State, saved: dict[str, Array]) -> None:
         if value.shape != array.shape:
             raise UserError(f"Expected field {name} of shape {array.shape}, the saved one has {value.shape}.")
         array[...] = value
+
+
+def as_indices(actions: ArrayLike) -> Array:
+    """Return actions as an array that can be cast to int32. Those beyond its range become -1, which is never legal.
+
+    Raises:
+        ValueError: they are not whole numbers. A cast would silently round fractions down.
+    """
+    actions = np.asarray(actions)
+    if actions.dtype.kind not in "biuf" or (actions.dtype.kind == "f" and (actions != np.round(actions)).any()):
+        raise ValueError(f"Expected actions that are whole numbers, got {actions.tolist()!r}.")
+
+    # On a few rows, this is faster than NumPy's own extremes.
+    values = actions.ravel().tolist()
+    if values and not 0 <= min(values) <= max(values) <= MAX_INDEX:
+        return np.reshape([value if 0 <= value <= MAX_INDEX else -1 for value in values], actions.shape)
+    return actions

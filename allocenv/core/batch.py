@@ -1,8 +1,9 @@
 """A batch of episodes of one problem, stepped together. This is the only module that steps episodes in threads."""
 
 import itertools
+import time
 from collections.abc import Callable, Iterable, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from functools import cached_property
 from inspect import unwrap
 from typing import TYPE_CHECKING, Any, Generic
@@ -10,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic
 import numpy as np
 from typing_extensions import Self, TypeVar
 
-from allocenv.core.arrays import copy_arrays, load_arrays, named_arrays, take_rows
+from allocenv.core.arrays import as_indices, copy_arrays, load_arrays, named_arrays, spread_row, take_rows
 from allocenv.core.graph.derived import derive_graph
 from allocenv.core.graph.graph import Graph, GraphSchema
 from allocenv.core.observation import Observation
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
     from allocenv.core.graph.graph_writer import GraphBuilder
 
 ProblemT = TypeVar("ProblemT", bound=Problem, default=Problem, covariant=True)
+
+SECONDS_PER_THREAD = 5e-4  # less of a step than this does not repay handing it to a spare thread
 
 
 class Batch(Generic[ProblemT]):
@@ -67,6 +70,8 @@ class Batch(Generic[ProblemT]):
             raise UserError(f"{name}.allocate_state: the state needs a field `steps` [B] for `step` to count.")
 
         self._threads = min(threads, n)
+        self._spare_threads = 0
+        self._step_seconds = 0.0  # the CPU time of the latest step in all threads, if there are several
         self._start_threads()
         self.seed(seed)
 
@@ -141,9 +146,7 @@ class Batch(Generic[ProblemT]):
         self._start(0, instance)
         self.instances[:] = [instance] * self.n
         self.problem.observe(self.state, Observation.zeros(self.n, self.problem.sizes), 0, 1)
-
-        for _, array in named_arrays(self.state):
-            array[1:] = array[0]
+        spread_row(self.state, 0, slice(1, None))
 
     def take(self, rows: Array) -> Self:
         """Return a batch with copies of these episodes, for a search. It shares their random generators.
@@ -152,7 +155,7 @@ class Batch(Generic[ProblemT]):
             rows: the indices of the episodes, [n]. One may occur several times.
         """
         batch = object.__new__(type(self))
-        vars(batch).update(vars(self), n=len(rows), _threads=1, _pool=None)
+        vars(batch).update(vars(self), n=len(rows), _threads=1, _spare_threads=0, _pool=None)
 
         batch.state = take_rows(self.state, rows)
         batch.outcome = Outcome.zeros(batch.n)
@@ -167,12 +170,13 @@ class Batch(Generic[ProblemT]):
         Args:
             actions: the slot and the placement for each row, [B, 2].
         """
-        actions = np.ascontiguousarray(actions, np.int32)
-        if actions.shape != (self.n, 2):
-            raise ValueError(f"Expected actions of shape ({self.n}, 2), got {actions.shape}.")
-
+        actions = self._as_actions(actions)
         self.n_steps += 1
-        self._for_all_rows(self.problem.step, self.state, actions, self.outcome)
+
+        if self._pool is None:
+            self.problem.step(self.state, actions, self.outcome, 0, self.n)
+        else:
+            self._step_in_threads(actions, np.arange(self.n))
         return self.outcome
 
     def step_rows(self, actions: IntArray, rows: Array) -> Outcome:
@@ -185,14 +189,16 @@ class Batch(Generic[ProblemT]):
         if len(rows) == self.n:
             return self.step(actions)
 
+        actions = self._as_actions(actions)
         for array in self.outcome:
             array.fill(0)
         if len(rows) == 0:
             return self.outcome
 
-        gaps = np.flatnonzero(np.diff(rows) > 1) + 1
-        for block in np.split(rows, gaps):
-            self.problem.step(self.state, actions, self.outcome, int(block[0]), int(block[-1]) + 1)
+        if self._pool is None:
+            self._step_here(actions, rows)
+        else:
+            self._step_in_threads(actions, rows)
         return self.outcome
 
     def observe(self) -> Observation:
@@ -312,9 +318,18 @@ class Batch(Generic[ProblemT]):
 
     def close(self) -> None:
         """Shut down the threads. The batch remains usable on the caller's thread."""
+        self._threads = 1
+        self.use_spare_threads(0)
+
+    def use_spare_threads(self, n_threads: int) -> None:
+        """Let steps use further threads while they are slow enough to gain from them. The results stay the same.
+
+        Args:
+            n_threads: the most threads to add. Only compiled problems benefit from any.
+        """
         if self._pool is not None:
             self._pool.shutdown()
-        self._threads = 1
+        self._spare_threads = n_threads
         self._start_threads()
 
     def _start(self, row: int, instance: Instance) -> None:
@@ -330,17 +345,44 @@ class Batch(Generic[ProblemT]):
         self._start_threads()
 
     def _start_threads(self) -> None:
-        self._pool = ThreadPoolExecutor(self._threads) if self._threads > 1 else None
+        n_threads = self._threads + self._spare_threads
+        self._pool = ThreadPoolExecutor(n_threads) if n_threads > 1 else None
+
+    def _step_in_threads(self, actions: IntArray, rows: Array) -> None:
+        """Step these rows in the batch's own threads, and in as many spare ones as the last step was worth."""
+        assert self._pool is not None
+        n_repaid = min(int(self._step_seconds / SECONDS_PER_THREAD), self._threads + self._spare_threads)
+        own_rows, *parts = np.array_split(rows, min(max(self._threads, n_repaid), len(rows)))
+
+        futures = [self._pool.submit(self._step_here, actions, part) for part in parts]
+        try:
+            seconds = self._step_here(actions, own_rows)
+        finally:
+            wait(futures)
+        self._step_seconds = seconds + sum(future.result() for future in futures)
+
+    def _step_here(self, actions: IntArray, rows: Array) -> float:
+        """Step these rows with one call for each consecutive block, and return the CPU time."""
+        start_time = time.thread_time()
+        for block in np.split(rows, np.flatnonzero(np.diff(rows) > 1) + 1):
+            self.problem.step(self.state, actions, self.outcome, int(block[0]), int(block[-1]) + 1)
+        return time.thread_time() - start_time
+
+    def _as_actions(self, actions: IntArray) -> IntArray:
+        actions = _as_int32(actions)
+        if actions.shape != (self.n, 2):
+            raise ValueError(f"Expected actions of shape ({self.n}, 2), got {actions.shape}.")
+        return actions
 
     def _as_slots(self, slots: IntArray) -> IntArray:
-        slots = np.ascontiguousarray(slots, np.int32)
+        slots = _as_int32(slots)
         if slots.shape != (self.n,):
             raise ValueError(f"Expected one slot per row, shape ({self.n},), got {slots.shape}.")
         return slots
 
     def _for_all_rows(self, method: Callable[..., None], *arguments: Any) -> None:
         """Call `method(*arguments, lo, hi)` on one range of rows per thread."""
-        if self._pool is None:
+        if self._pool is None or self._threads == 1:
             method(*arguments, 0, self.n)
             return
 
@@ -348,3 +390,9 @@ class Batch(Generic[ProblemT]):
         futures = [self._pool.submit(method, *arguments, lo, hi) for lo, hi in itertools.pairwise(edges)]
         for future in futures:
             future.result()
+
+
+def _as_int32(indices: IntArray) -> IntArray:
+    """Return indices as the kernels take them. A plain cast would turn 2**32 + 1, or 1.5, into a legal 1."""
+    array = np.asarray(indices)
+    return np.ascontiguousarray(array if array.dtype == np.int32 else as_indices(array), np.int32)

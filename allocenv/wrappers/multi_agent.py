@@ -8,11 +8,12 @@ from numpy.typing import ArrayLike
 from pettingzoo import AECEnv
 
 from allocenv.core import Array
+from allocenv.core.arrays import as_indices
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.two_agents import TwoAgentEpisode
 from allocenv.utils.errors import UserError
-from allocenv.wrappers.conversion import ObsDict, as_dict, as_indices, copy_row, one_slot_choices, validate_is_reset
+from allocenv.wrappers.conversion import ObsDict, as_dict, copy_row, one_slot_choices, validate_is_reset
 from allocenv.wrappers.ignored_mask import IllegalActionCounter
 from allocenv.wrappers.info import metric_infos
 from allocenv.wrappers.rendering import HUMAN, RENDER_FPS, RENDER_MODES, render_row, validate_render_mode

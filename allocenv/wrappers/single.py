@@ -9,15 +9,14 @@ from gymnasium.error import ResetNeeded
 from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, Instance, Observation, Outcome, Problem
+from allocenv.core.arrays import MAX_INDEX, as_indices
 from allocenv.core.batch import Batch
 from allocenv.core.graph.graph import GRAPH
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import (
-    MAX_INDEX,
     ObsDict,
     action_masks,
-    as_indices,
     as_pairs,
     as_problem,
     validate_is_reset,

@@ -10,8 +10,9 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, FloatArray, Instance, IntArray, Outcome, Problem
+from allocenv.core.arrays import as_indices
 from allocenv.core.batch import Batch
-from allocenv.wrappers.conversion import ObsDict, as_dict, as_indices
+from allocenv.wrappers.conversion import ObsDict, as_dict
 from allocenv.wrappers.spaces import PLACEMENT, SLOT, n_choices
 
 NO_CHOICE = -1  # nothing has been chosen yet, or the choice was refused

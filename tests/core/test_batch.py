@@ -1,6 +1,8 @@
 """`Batch` on a minimal problem: seeds, threads, restarts, saving and error messages."""
 
+import itertools
 from typing import NamedTuple
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -114,6 +116,41 @@ def test_threads_do_not_change_the_results(threads):
     threaded.close()  # closing twice is harmless
 
 
+@pytest.mark.parametrize("options", [{}, {"threads": 2}, {"threads": 8}])
+def test_only_the_given_rows_take_a_step(options):
+    batch = batch_of(7, **options)
+    before = batch.state.left.copy()
+
+    outcome = batch.step_rows(np.ones((7, 2), np.int32), np.array([0, 1, 3, 5, 6]))
+
+    assert outcome.rewards.tolist() == (before - batch.state.left).tolist() == [1, 1, 0, 1, 0, 1, 1]
+
+
+@pytest.mark.parametrize(("seconds_per_thread", "n_calls"), [(np.inf, 1), (1e-12, 3)])
+def test_spare_threads_are_used_only_after_a_slow_step(monkeypatch, seconds_per_thread, n_calls):
+    monkeypatch.setattr("allocenv.core.batch.SECONDS_PER_THREAD", seconds_per_thread)
+    monkeypatch.setattr("allocenv.core.batch.time.thread_time", itertools.count().__next__)
+    batch = batch_of(6)
+    batch.use_spare_threads(2)
+    before = batch.state.left.copy()
+    batch.step(np.zeros((6, 2), np.int32))
+
+    with mock.patch.object(batch.problem, "step", wraps=batch.problem.step) as step:
+        batch.step(np.zeros((6, 2), np.int32))
+
+    assert step.call_count == n_calls
+    assert (before - batch.state.left).tolist() == 6 * [2]
+
+
+@pytest.mark.parametrize("index", [2**32, -(2**32), 2.0**32])
+def test_an_index_beyond_32_bits_is_illegal(index):
+    batch = batch_of(2)
+
+    assert batch.step(np.array([[index, 0], [1, 0]])).rewards.tolist() == [-1, 1]
+    assert batch.step_rows(np.array([[index, 0], [1, 0]]), np.array([0])).rewards.tolist() == [-1, 0]
+    assert batch.placement_mask(np.array([index, 0]))[:, 0].tolist() == [False, True]
+
+
 def test_load_gives_each_row_its_instance():
     batch = batch_of(2)
 
@@ -166,6 +203,7 @@ def test_a_saved_batch_of_another_size_is_refused():
         (lambda: Batch(Countdown(), 1, threads=0), "at least 1 thread, got 0"),
         (lambda: batch_of(2).load([10]), "Expected 2 instances, one per row, got 1"),
         (lambda: batch_of(2).step(np.zeros((2, 3))), r"actions of shape \(2, 2\), got \(2, 3\)"),
+        (lambda: batch_of(1).step(np.array([[1.5, 0]])), "actions that are whole numbers"),
         (lambda: batch_of(2).placement_mask(np.zeros(3)), r"shape \(2,\), got \(3,\)"),
     ],
 )
