@@ -14,12 +14,13 @@ import numpy as np
 
 from allocenv.agents.acting.shapes import validate_indices
 from allocenv.core import Array
+from allocenv.core.arrays import MAX_INDEX
 from allocenv.core.graph.graph import GRAPH, Graph
 from allocenv.core.observation import validate_finite
 from allocenv.utils.errors import UserError
-from allocenv.wrappers.conversion import MAX_INDEX, ObsDict
+from allocenv.wrappers.conversion import ObsDict
 from allocenv.wrappers.graphs import as_graph
-from allocenv.wrappers.spaces import PLACEMENT
+from allocenv.wrappers.spaces import PLACEMENT, SLOT
 
 
 class Part(NamedTuple):
@@ -41,6 +42,7 @@ PARTS = {
     "action_mask": Part(np.int8, "A"),
 }
 
+_DTYPES = {key: np.dtype(part.dtype) for key, part in PARTS.items()}
 _INDEXED = {"slot_bin": ("N", "bins"), "chosen": ("S", "slots")}  # the axis and the part that each one points into
 _MASK_KEYS = ("slot_mask", "stage", "action_mask")
 
@@ -59,24 +61,32 @@ def as_observations(name: str, obs: Mapping[str, Any], required: Collection[str]
     if missing := [key for key in (*required, "context") if key not in obs]:
         raise UserError(f"{name}: expected an observation with `{missing[0]}`, got only {', '.join(obs) or 'nothing'}.")
 
-    arrays = {key: _as_array(name, key, part) for key, part in obs.items() if key != GRAPH}
+    has_own_types = all(_has_own_type(key, part) for key, part in obs.items())
+    arrays = {key: part if has_own_types else _as_array(name, key, part) for key, part in obs.items() if key != GRAPH}
     is_batched = arrays["context"].ndim == 2
     if not is_batched:
         arrays = {key: array[None] for key, array in arrays.items()}
 
-    sizes = _sizes_of(name, tuple(arrays[key].shape if key in arrays else None for key in PARTS), is_batched)
+    sizes = _sizes_of(name, tuple([arrays[key].shape if key in arrays else None for key in PARTS]), is_batched)
     _validate_ranges(name, arrays, sizes)
 
-    with np.errstate(over="ignore"):  # a number beyond float32 becomes infinite, and is refused as such
-        batch: ObsDict = arrays | {
-            key: np.ascontiguousarray(arrays[key], part.dtype) for key, part in PARTS.items() if key in arrays
-        }
+    batch: ObsDict = arrays if has_own_types else _with_own_types(arrays)
     validate_finite(batch)
     _validate_action_mask(name, batch, sizes)
 
     if GRAPH in required:
         batch[GRAPH] = _as_graph(name, obs[GRAPH], sizes)
     return batch, is_batched
+
+
+def _has_own_type(key: str, part: Any) -> bool:
+    """Return whether a part is as an environment gives it, and so needs no conversion."""
+    return key == GRAPH or (type(part) is np.ndarray and part.dtype is _DTYPES.get(key) and part.flags.c_contiguous)
+
+
+def _with_own_types(arrays: dict[str, Array]) -> dict[str, Array]:
+    with np.errstate(over="ignore"):  # a number beyond float32 becomes infinite, and is refused as such
+        return arrays | {key: np.ascontiguousarray(arrays[key], _DTYPES[key]) for key in PARTS if key in arrays}
 
 
 def _as_array(name: str, key: str, part: Any) -> Array:
@@ -143,6 +153,8 @@ def _validate_ranges(name: str, arrays: Mapping[str, Array], sizes: Mapping[str,
 
 def _is_within(array: Array, low: int, high: int) -> bool:
     """Return whether an array holds only whole numbers from `low` to `high`. It must not be empty."""
+    if array.size == 1 and array.dtype.kind != "f":
+        return bool(low <= array.item() <= high)
     if array.dtype.kind == "f" and not np.array_equal(array, np.round(array)):
         return False
     return bool(low <= array.item(array.argmin()) and array.item(array.argmax()) <= high)  # faster than `min` and `max`
@@ -153,11 +165,13 @@ def _validate_action_mask(name: str, batch: Mapping[str, Array], sizes: Mapping[
     if not {"slots", "placements", "stage", "action_mask"} <= batch.keys():
         return
 
-    has_fewer_slots = sizes["S"] < sizes["L"]
+    key, stage = ("slots", SLOT) if sizes["S"] < sizes["L"] else ("placements", PLACEMENT)
+    if stage not in batch["stage"].tobytes():  # no row chooses among the fewer; NumPy would take ten times as long
+        return
+
     n_described = min(sizes["S"], sizes["L"])
     beyond = batch["action_mask"][:, n_described:]
-    if np.count_nonzero(beyond) and beyond[(batch["stage"][:, 0] == PLACEMENT) != has_fewer_slots].any():
-        key = "slots" if has_fewer_slots else "placements"
+    if np.count_nonzero(beyond) and beyond[batch["stage"][:, 0] == stage].any():
         raise UserError(f"{name}: expected `action_mask` to allow only the {n_described} `{key}` in this `stage`.")
 
 
