@@ -31,6 +31,7 @@ from torch import Tensor
 from allocenv.agents.two_stage.graph.rollouts import GraphBuffer, GraphVecEnv
 from allocenv.agents.two_stage.policy import TwoStageBuffer
 from allocenv.core import Array, BoolArray, LongArray, Outcome, Problem
+from allocenv.core.arrays import spread_row
 from allocenv.core.problem.work import WorkTally, missing_of
 from allocenv.wrappers.conversion import ObsDict, as_pairs
 from allocenv.wrappers.sb3 import AllocVecEnv
@@ -66,8 +67,8 @@ class GroupVecEnv(AllocVecEnv):
                 continue
 
             instance = self.problem.sample_instance(self.batch.rngs[first_row])
-            for row in range(self.num_envs)[rows]:
-                self.problem.reset_row(self.batch.state, row, instance)
+            self.problem.reset_row(self.batch.state, first_row, instance)
+            spread_row(self.batch.state, first_row, rows)
 
             self.is_running[rows] = True
             self._episode_lengths[rows] = 0
