@@ -4,7 +4,6 @@ VENV := .venv
 BIN := $(VENV)/bin
 LOWEST := .venv-lowest
 PIP_MARK := $(VENV)/.installed-pip
-COMPILER_MARK := $(VENV)/.installed-compiler
 LIBRARY_MARK := $(VENV)/.installed-library
 TEST_MARK := $(VENV)/.installed-test
 MARK := $(VENV)/.installed
@@ -22,7 +21,7 @@ PYTEST_OPTIONS := -q -n $(WORKERS) --dist loadgroup $(if $(TIMES),--times='$(TIM
 NOTEBOOK_OPTIONS := --nbmake --nbmake-timeout=900
 PYTEST = PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin" $(BIN)/python -m pytest $(PYTEST_OPTIONS)
 
-.PHONY: setup kubernetes server trl sphinx demo demo-notice demo-commands demo-kernels test test-all lowest kernels check constraints bench readme notebooks docs clean
+.PHONY: setup kubernetes server trl sphinx demo demo-notice demo-commands test test-all lowest kernels kernel-list check constraints bench readme notebooks docs clean
 .DEFAULT_GOAL := help
 
 help:  ## what there is
@@ -36,11 +35,6 @@ $(PIP_MARK): constraints.txt pyproject.toml setup.py
 			"Name another one, as in: make $(MAKECMDGOALS) PYTHON=python3.13" >&2; exit 2; }
 	$(PYTHON) -m venv $(VENV)
 	$(INSTALL) pip==26.3.1
-	@touch $@
-
-# The environments need no more than these.
-$(COMPILER_MARK): $(PIP_MARK)
-	$(INSTALL) numba gymnasium filelock lazy-loader platformdirs psutil
 	@touch $@
 
 $(LIBRARY_MARK): $(PIP_MARK)
@@ -72,21 +66,15 @@ $(DOCS_MARK): $(MARK)
 	$(INSTALL) -e '.[docs]'
 	touch $(DOCS_MARK)
 
-# The default configs, as in the README. The longest problem comes first, so that no core waits at the end.
-DEMO_CONFIGS := task task/maskable_ppo vm storage budget
+# The default configs, as in the README.
+DEMO_CONFIGS := vm storage task task/maskable_ppo budget
 DEMO_RUNS := out/demo/runs
 
-demo: demo-notice $(COMPILER_MARK)  ## run the README's commands: train on all four problems, and compare with the heuristics
-	@$(MAKE) --no-print-directory --jobs=2 demo-commands demo-kernels
+demo: demo-notice demo-commands  ## run the README's commands: train on all four problems, and compare with the heuristics
 
 demo-notice:
 	@echo 'The demo installs allocenv and trains five agents from scratch. That takes five to ten minutes on two cores.'
 	@echo 'If you stop it, `make demo` goes on where it stopped. To start over, delete out/demo.'
-
-# This uses the core that pip leaves idle. It may fail, since `train` compiles whatever is missing.
-# Without `exec`, it would outlive a make that is terminated.
-demo-kernels:
-	-@exec $(BIN)/python -m docs.demo.compile_environments >$(VENV)/demo-kernels.log 2>&1
 
 # Only `compare` prints its table. The progress of the other two commands goes to stderr, as do their errors.
 demo-commands: $(LIBRARY_MARK)
@@ -126,6 +114,9 @@ check: setup  ## ruff, mypy, import contracts
 constraints:  ## pin what pyproject.toml asks for, on every supported Python; needs uv; keeps pins that still fit
 	uv pip compile --quiet --universal --python-version 3.10 --extra dev --extra docs --extra serve --extra trl --extra smollm --no-annotate \
 		--custom-compile-command 'make constraints' --output-file constraints.txt pyproject.toml
+
+kernel-list: setup  ## write the list from which kernels are compiled side by side; after adding a kernel or changing its arguments
+	$(BIN)/python -m tests.jit.kernel_list
 
 bench: setup  ## time every interface into docs/results/speed.md, then environments and searches by pytest-benchmark
 	$(BIN)/python -m benchmarks.speed.table

@@ -39,6 +39,7 @@ from allocenv.problems.registry import built_in
 from allocenv.tools.registry import find_planner, planners_params
 from allocenv.utils.display.console import progress_bar, report_console
 from allocenv.utils.errors import ArgumentError, UserError, one_line
+from allocenv.utils.processes.compilers import expect_job, limiting_compilers
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -138,7 +139,6 @@ def train(
         planners_params=planners_params,
         input=None if input is None else os.path.expanduser(input),
         widen=widen,
-        processes=processes,
         out=_expanded(out),
         resume=resume,
         progress=progress,
@@ -152,8 +152,9 @@ def train(
     from allocenv.agents.engines.scheduler import run_trainings
     from allocenv.evaluation.conclusion.judging import conclude
 
-    trainings = plan_trainings(request)
-    runs, error = run_trainings(trainings, engine_options, resume)
+    with limiting_compilers(processes):
+        trainings = plan_trainings(request)
+        runs, error = run_trainings(trainings, engine_options, resume)
     if error is not None and not runs:
         raise error
 
@@ -373,16 +374,20 @@ def evaluate(
             return replace(job, setting=setting_with(job.setting.n_for_verdict))
         return job
 
-    jobs = plan_jobs(subjects, make_job, reference)
-    folders: Sequence[Path | None] = [None] * len(jobs)
-    if out is not None:
-        folders = folders_in(jobs, _expanded(out))
-    elif save:
-        folders = [
-            closing_folder(job, reference, subject.evaluations_folder) or folder_beside_runs(subject, job)
-            for subject, job in zip(subjects, jobs, strict=True)
-        ]
-    return run_jobs(jobs, engine_options, reference, folders, show or details, details)
+    for subject in subjects:
+        expect_job(f"step {subject.problem_name}")
+
+    with limiting_compilers(processes):
+        jobs = plan_jobs(subjects, make_job, reference)
+        folders: Sequence[Path | None] = [None] * len(jobs)
+        if out is not None:
+            folders = folders_in(jobs, _expanded(out))
+        elif save:
+            folders = [
+                closing_folder(job, reference, subject.evaluations_folder) or folder_beside_runs(subject, job)
+                for subject, job in zip(subjects, jobs, strict=True)
+            ]
+        return run_jobs(jobs, engine_options, reference, folders, show or details, details)
 
 
 def compare(
@@ -589,7 +594,8 @@ def benchmark(
             raise ArgumentError(f"`reference`: expected one of these algorithms or of {folder}; got {reference!r}.")
 
         run_seeds = range(seed, seed + (1 if quick else seeds))
-        run_suite(job, run_seeds, engine_options, resume, all_tasks=choose_tasks("all", quick, validation, budget))
+        with limiting_compilers(processes):
+            run_suite(job, run_seeds, engine_options, resume, choose_tasks("all", quick, validation, budget))
 
     results = collect_results(folder, chosen_tasks, quick, leaderboard, real, reference)
     write_results(results, folder)

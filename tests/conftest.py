@@ -17,6 +17,7 @@ from allocenv.cli.app import main
 from allocenv.core.solving.clock import counted
 from allocenv.utils.display.console import WIDTH
 from allocenv.utils.files.paths import MissingData, data_folder
+from allocenv.utils.processes.compilers import PROCESSES_VARIABLE
 from allocenv.utils.processes.cores import usable_bytes, usable_cores
 from allocenv.utils.processes.task_cache import FOLDER_VARIABLE, SIZE_VARIABLE
 
@@ -34,6 +35,7 @@ settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "repeatable"))
 
 # No test may see the results of another, or leave any in the user's cache. Commands that tests start inherit this.
 os.environ[SIZE_VARIABLE] = "0"
+os.environ[PROCESSES_VARIABLE] = "1"  # pytest has a process on every core, and many tests count their children
 os.environ["ORT_DISABLE_TELEMETRY"] = "1"  # some tests import ONNX Runtime themselves
 
 # By default, Python would scan the millions of objects of torch, numba and pytest again and again.

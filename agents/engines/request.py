@@ -34,7 +34,6 @@ class TrainOptions:
     input: str | None = None
     planners_params: PlannersParams = lambda name, problem, given: {}
     widen: int = 1
-    processes: int | None = None
     out: Path = DEFAULT_OUT
     resume: bool = True
     progress: bool = True

@@ -13,7 +13,7 @@ from functools import cache, cached_property
 from hashlib import blake2b
 from pathlib import Path
 
-from filelock import BaseFileLock, FileLock
+from filelock import BaseFileLock, FileLock, Timeout
 from numba import types
 from numba.core import serialize
 from numba.core.base import BaseContext
@@ -28,6 +28,7 @@ from allocenv.jit.cache_key import entry_key, source_digest
 from allocenv.utils.files.io import write_atomically
 from allocenv.utils.files.kernel_folder import announce_compiling, cache_folder, is_open_to_strangers, warn_once
 from allocenv.utils.files.ownership import own_entries
+from allocenv.utils.processes.compilers import release
 
 CHECKSUM_BYTES = 16
 UNUSED_SECONDS = 30 * 24 * 3600.0  # entries that were not loaded for this long are removed
@@ -66,14 +67,26 @@ class KernelCache(_Cache):  # type: ignore[misc]
         if compiled is not None:
             return compiled
 
-        lock = FileLock(path.with_suffix(".lock"))
         try:
-            lock.acquire(timeout=MAX_WAIT_SECONDS)
+            self._lock(path, MAX_WAIT_SECONDS)
         except (OSError, NotImplementedError):  # a timeout, a read-only folder, or a file system without locks
             return None
-
-        self._locks.append(lock)
         return _load_entry(path, target)  # another process may have compiled it meanwhile
+
+    def has_entry(self, argument_types: tuple[types.Type, ...]) -> bool:
+        """Return whether there is an entry for these argument types. It may be damaged."""
+        path = self._entry_path(argument_types, self._dispatcher.targetctx.codegen())
+        return path is not None and os.path.exists(path)
+
+    def claim(self, argument_types: tuple[types.Type, ...]) -> bool:
+        """Lock an entry until `release_locks`. Return False at once if another process is compiling it."""
+        path = self._entry_path(argument_types, self._dispatcher.targetctx.codegen())
+        try:
+            if path is not None:
+                self._lock(path, seconds=0.0)
+        except Timeout:
+            return False
+        return True
 
     def save_overload(self, signature: Signature | tuple[types.Type, ...], compiled: CompileResult) -> None:
         """Store the machine code for these argument types."""
@@ -99,16 +112,20 @@ class KernelCache(_Cache):  # type: ignore[misc]
     def release_locks(self, keep: int) -> None:
         """Release all locks but the first `keep`."""
         while len(self._locks) > keep:
-            lock = self._locks.pop()
-            with suppress(OSError):
-                os.unlink(lock.lock_file)
-            lock.release()
+            release(self._locks.pop())
 
     def enable(self) -> None: ...
 
     def disable(self) -> None: ...
 
     def flush(self) -> None: ...
+
+    def _lock(self, entry: Path, seconds: float) -> None:
+        """Lock an entry, unless this process has claimed it. Raises Timeout if another one holds it for so long."""
+        lock = FileLock(entry.with_suffix(".lock"))
+        if all(held.lock_file != lock.lock_file for held in self._locks):
+            lock.acquire(timeout=seconds)
+            self._locks.append(lock)
 
     @cached_property
     def _source_digest(self) -> bytes:

@@ -58,7 +58,7 @@ def source_digest(dispatcher: Dispatcher) -> bytes:
     for callee in callees:  # `_describe_value` appends those that this one calls
         function = cast(FunctionType, getattr(callee, "py_func", callee))
         values = [_describe_value(value, callees) for value in (*_values_read(function), *_overloads_of(callee))]
-        options = sorted(getattr(callee, "targetoptions", {}).items())
+        options = sorted(getattr(callee, "targetoptions", {}).items()), getattr(callee, "is_separate", False)
         descriptions.append((_qualified_name(function), options, _describe_code(function.__code__), values))
     return blake2b(repr(descriptions).encode(), digest_size=DIGEST_BYTES).digest()
 

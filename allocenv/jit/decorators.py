@@ -40,6 +40,14 @@ def inlined(function: F) -> F:
     return _compiled(function, _nrt=False, error_model="numpy", forceinline=True)
 
 
+def separate(function: F) -> F:
+    """Compile a large helper on its own, instead of once more within each kernel from which Python reaches it.
+
+    That splits a long compilation into parts that several cores can share. The call is never inlined.
+    """
+    return _compiled(function, is_separate=True, _nrt=False, error_model="numpy", forceinline=False)
+
+
 def interpreted(function: F) -> F:
     """Return the kernel as a plain Python function, together with the helpers it calls.
 
@@ -70,7 +78,7 @@ def direct(function: Callable[..., Any], *arguments: Any) -> Callable[..., Any]:
     return entry
 
 
-def _compiled(function: F, **options: Any) -> F:
+def _compiled(function: F, is_separate: bool = False, **options: Any) -> F:
     if numba.config.DISABLE_JIT:
         cast(Any, function).py_func = function  # as on a dispatcher
         return function
@@ -81,4 +89,5 @@ def _compiled(function: F, **options: Any) -> F:
 
     from allocenv.jit.dispatcher import KernelDispatcher  # with other versions, this import may fail
 
-    return cast(F, KernelDispatcher(function, targetoptions={"nopython": True, "nogil": True, **options}))
+    options = {"nopython": True, "nogil": True, **options}
+    return cast(F, KernelDispatcher(function, targetoptions=options, is_separate=is_separate))

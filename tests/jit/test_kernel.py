@@ -12,7 +12,7 @@ import numpy as np
 import pytest
 from numba import extending, types
 
-from allocenv.jit import decorators, interpreted, kernel
+from allocenv.jit import decorators, interpreted, kernel, separate
 from allocenv.jit.cache import KernelCache
 from allocenv.jit.cache_key import source_digest
 from allocenv.utils.pause import paused
@@ -124,6 +124,65 @@ def test_a_helper_is_compiled_once_for_all_integers_and_once_for_floats(monkeypa
     assert entry(np.array([4], np.int32), 5) == 4 + 15 - 2 + 1
     assert len(helper.twin.overloads) == 2
     assert not helper.overloads
+
+
+SEPARATE_SCRIPT = """
+import sys
+from allocenv.jit import kernel, separate
+
+@separate
+def inner(x):
+    print("inner", x)
+    return max(x, 2)
+
+@separate
+def outer(x):
+    return inner(x) + 1
+
+@kernel
+def first(x):
+    return outer(x) * 10
+
+@kernel
+def second(x):
+    return outer(x) + inner(x + 4)
+
+for name in sys.argv[1:]:
+    print(globals()[name](1))
+"""
+
+
+@pytest.mark.slow
+def test_the_callers_of_a_separate_kernel_need_no_other_entry_of_the_cache(tmp_path):
+    (tmp_path / "script.py").write_text(SEPARATE_SCRIPT)
+    printed = {"first": ["inner 1", "30"], "second": ["inner 1", "inner 5", "8"]}
+
+    def check(*names):
+        output = run_python(tmp_path / "script.py", *names, environment=environment_with_cache(tmp_path))
+        assert output.splitlines() == [line for name in names for line in printed[name]]
+
+    check("first")
+    check("second", "first")
+    for entry in tmp_path.glob("allocenv/*.kernel"):
+        if not entry.name.startswith("first"):
+            entry.unlink()
+    check("first", "second")  # each now has its own copy
+    check("second", "first")
+
+
+def test_a_separate_kernel_is_not_compiled_again_in_its_callers(monkeypatch, tmp_path):
+    monkeypatch.setenv("NUMBA_CACHE_DIR", str(tmp_path))
+
+    def helper(x):
+        return 12345 * x
+
+    def caller_of(callee):
+        return kernel(lambda x: callee(x) + 1)
+
+    callers = [caller_of(decorator(helper)) for decorator in (kernel, separate)]
+
+    assert [caller(2) for caller in callers] == [24691, 24691]
+    assert [", 12345" in caller.inspect_llvm((types.int64,)) for caller in callers] == [True, False]
 
 
 def test_an_untested_version_of_numba_gets_the_fallback(monkeypatch, tmp_path):

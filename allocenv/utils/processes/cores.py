@@ -32,6 +32,12 @@ def usable_cores() -> int:
     return min(n_cores, int(grant)) if grant.isdecimal() and int(grant) > 0 else n_cores
 
 
+def usable_core_ids() -> list[int]:
+    """Return a number for each usable core. Processes that are bound to different cores get different numbers."""
+    n_cores = usable_cores()
+    return sorted(os.sched_getaffinity(0))[:n_cores] if hasattr(os, "sched_getaffinity") else list(range(n_cores))
+
+
 def usable_bytes() -> int:
     """Return the memory that further processes may take: what is free, within any limit of a control group."""
     limits: list[int] = [psutil.virtual_memory().available]
