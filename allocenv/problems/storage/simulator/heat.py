@@ -22,7 +22,7 @@ from typing import Annotated, NamedTuple
 
 from allocenv.core import Array
 from allocenv.core.resource_state import NO_ITEM, touch
-from allocenv.jit import by_address, kernel
+from allocenv.jit import by_address, kernel, separate
 from allocenv.jit.indices import as_index
 from allocenv.problems.storage.simulator.costs import access_us, eviction_us, page_saving_us, wear_us
 from allocenv.problems.storage.simulator.devices import WRITE
@@ -216,7 +216,7 @@ def _later_gain_us(
     return gain_us
 
 
-@kernel
+@separate
 def serve_and_evict(
     requests: Requests,
     system: CompiledSystem,
@@ -362,7 +362,7 @@ def _worth_us(
     return n_uses * page_saving_us(system, dest, device, read_pages)
 
 
-@kernel
+@separate
 def demote_while_idle(
     requests: Requests,
     system: CompiledSystem,

@@ -5,7 +5,7 @@ The functions read `is_free` and `price` from the scratch arrays, and write the 
 
 import numpy as np
 
-from allocenv.jit import kernel
+from allocenv.jit import kernel, separate
 from allocenv.jit.indices import as_index
 from allocenv.problems.task.model import travel_time
 from allocenv.problems.task.params import Params
@@ -21,7 +21,7 @@ PLAIN_RADIUS_STEP = 1e-8  # likewise. A file's trips may be very short beside it
 MIN_RADIUS_STEP = 1e-6
 
 
-@kernel
+@separate
 def build_team(state: State, lp: Workspace, scratch: Scratch, row: int, task_bin: int, max_price: float) -> bool:
     """Write the cheapest completion found for the bin's team, and return whether there is one.
 

@@ -6,7 +6,7 @@ until there are no more teams to send.
 
 import numpy as np
 
-from allocenv.jit import kernel
+from allocenv.jit import kernel, separate
 from allocenv.problems.task.model import is_free, service_cost, travel_time
 from allocenv.problems.task.params import Params
 from allocenv.problems.task.state import EPSILON, NO_BIN, OPEN, State
@@ -21,7 +21,7 @@ from allocenv.problems.task.teams.scratch import Scratch
 from allocenv.problems.task.teams.simplex import Workspace
 
 
-@kernel
+@separate
 def begin_round(params: Params, state: State, lp: Workspace, scratch: Scratch, row: int) -> None:
     """Discard the last round's teams. Write the free entities, their savings and the features of the round."""
     for entity in range(state.n_entities[row]):
@@ -49,7 +49,7 @@ def begin_round(params: Params, state: State, lp: Workspace, scratch: Scratch, r
         write_round_features(params, state, scratch, row)
 
 
-@kernel
+@separate
 def prepare_team(
     params: Params, state: State, lp: Workspace, scratch: Scratch, row: int, task_bin: int, prices: Surcharges
 ) -> bool:

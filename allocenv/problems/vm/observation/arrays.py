@@ -28,7 +28,7 @@ from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observa
 from allocenv.core.arrays import allocate_arrays, named_arrays
 from allocenv.core.observation import FeatureTable
 from allocenv.core.resource_state import NO_ITEM, ResourceState
-from allocenv.jit import by_address, kernel
+from allocenv.jit import by_address, kernel, separate
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.model import NO_VARIANT, Dimensions, State, is_legal
 from allocenv.problems.vm.observation.look_ahead import (
@@ -335,7 +335,7 @@ def _observe_plain(
         write_plain_shortlist(state, row, out.slot_mask[row])
 
 
-@kernel
+@separate
 def _describe_changed(
     chunk_unit: ChunkUnit,
     move_price: float,

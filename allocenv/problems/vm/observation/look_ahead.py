@@ -25,7 +25,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, IntArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM, ResourceState, fits, has_room
-from allocenv.jit import by_address, inlined, kernel
+from allocenv.jit import by_address, inlined, kernel, separate
 from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.constraints import Constraints, permits
 from allocenv.problems.vm.model import ANY_SHAPE, NO_VARIANT, Dimensions, State, machine_value
@@ -169,7 +169,7 @@ def value_after(
     return rounded_value
 
 
-@kernel
+@separate
 def _examine_machine(weights: CompiledObjective, state: State, outlook: Outlook, row: int, pm: int) -> None:
     """Update the gains of arrivals on the machine, and those of its VMs' single moves."""
     alloc = state.alloc
@@ -256,7 +256,7 @@ def _update_prices(alloc: ResourceState, constraints: Constraints, outlook: Outl
 # Bundles
 
 
-@kernel
+@separate
 def _update_bundles(weights: CompiledObjective, state: State, outlook: Outlook, row: int, pm: int) -> None:
     """Update the bundles of the machine's VMs, and their offers if the machine itself has changed."""
     outlook.is_repriced[row, pm] = False
