@@ -11,9 +11,11 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.cluster import ray_connection
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.engines.ray_ranks import ray_ranks
+from allocenv.agents.sb3.base import SB3Agent
 from allocenv.agents.shards.agent import ShardedAgent
 from allocenv.agents.shards.ranks import local_ranks
 from allocenv.core import Problem
+from allocenv.problems.registry import is_user_defined
 
 
 @contextmanager
@@ -31,4 +33,9 @@ def agent_builder(config: RunConfig, engine: EngineOptions) -> Iterator[AgentBui
 def _build_with_pool(engine: EngineOptions, config: RunConfig, problem: Problem, logger: Logger) -> Trainable:
     agent = build_agent(config, problem, logger)
     agent.open_pool = lambda job, n_tasks: engine.pool(job, n_tasks=n_tasks, inputs=[config])
+
+    # A user's code may not be safe in threads, and the user may have chosen their number.
+    n_spare = (engine.processes or 1) - 1 if engine.engine == "local" and config.train.cores_per_process == 1 else 0
+    if n_spare and isinstance(agent, SB3Agent) and not is_user_defined(type(problem)):
+        agent.env.batch.use_spare_threads(n_spare)
     return agent

@@ -2,8 +2,10 @@
 
 import logging
 import threading
+from collections import Counter
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import ExitStack, closing, nullcontext
+from itertools import cycle, islice
 from typing import NamedTuple
 
 from stable_baselines3.common.utils import get_device
@@ -15,7 +17,7 @@ from allocenv.agents.engines.nodes import NodeCheck
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.engines.rivals import TrainedRun
 from allocenv.agents.engines.side_by_side import Ending, train_side_by_side
-from allocenv.agents.engines.trainings import Training, distinct_configs
+from allocenv.agents.engines.trainings import Training, distinct_configs, longest_first
 from allocenv.agents.files.runs import common_folder
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.shared_folder import claim_shared_folder
@@ -104,9 +106,12 @@ def divide(trainings: Sequence[Training], engine: EngineOptions) -> Division:
     if must_take_turns or n_processes == 1:
         return Division(None, n_runs * [EngineOptions(processes=n_processes)])
 
-    # The processes that no run has go to the agents that share out their own work.
-    n_spare = max(n_processes - n_runs, 0) // max(sum(training.shares_out_work for training in trainings), 1)
-    shares = [EngineOptions(processes=1 + n_spare * training.shares_out_work) for training in trainings]
+    # The processes that no run has go to the agents that share out their own work. Others use them to validate, and
+    # to step their environments.
+    order = longest_first(trainings)
+    takers = [index for index in order if trainings[index].shares_out_work] or order
+    n_spare = Counter(islice(cycle(takers), max(n_processes - n_runs, 0)))
+    shares = [EngineOptions(processes=1 + n_spare[index]) for index in range(n_runs)]
     return Division(EngineOptions(processes=min(n_processes, n_runs)), shares)
 
 

@@ -21,7 +21,7 @@ from allocenv.agents.engines.cluster import ray_connection
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.engines.relay import Relay, RunFiles
 from allocenv.agents.engines.rivals import TrainedRun
-from allocenv.agents.engines.trainings import Training, distinct_configs
+from allocenv.agents.engines.trainings import Training, distinct_configs, longest_first
 from allocenv.agents.files.runs import common_folder
 from allocenv.agents.training.signals import StopFile
 from allocenv.problems.registry import PROBLEMS, registrations
@@ -56,7 +56,7 @@ def train_side_by_side(
         slots = _Slots(job, distinct_configs(trainings), engine, resources)
         relay = resources.enter_context(Relay(trainings, job.message_folder))
 
-        waiting = deque(range(len(trainings)))
+        waiting = deque(longest_first(trainings))  # so that no long one runs alone at the end
         while waiting or slots.running:
             while waiting and slots.has_room:
                 slots.start(waiting.popleft())

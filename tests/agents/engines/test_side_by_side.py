@@ -10,14 +10,17 @@ from pathlib import Path
 
 import pytest
 import torch
+from stable_baselines3.common.logger import Logger
 
 import allocenv
 from allocenv.agents.config import RunConfig, TrainConfig
 from allocenv.agents.engines import scheduler
+from allocenv.agents.engines.builders import agent_builder
 from allocenv.agents.engines.options import EngineOptions
-from allocenv.agents.engines.trainings import Training
+from allocenv.agents.engines.trainings import Training, longest_first
 from allocenv.agents.files.checkpoint import Checkpoints, read_header
 from allocenv.agents.loading.trained import TrainedAgent
+from allocenv.core.batch import Batch
 from allocenv.utils.errors import UserError
 from tests.support.due_dates import DUE_DATES
 from tests.support.machines import MACHINES, Machines
@@ -67,7 +70,29 @@ def test_seeds_share_the_cores_but_not_a_gpu(monkeypatch, settings, n_seeds, pro
 def test_spare_processes_go_to_the_runs_that_can_use_them():
     pool, shares = scheduler.divide(trainings_with({}, {"shards": 4}, {"shards": 4}), EngineOptions(processes=8))
 
-    assert (pool.processes, [share.processes for share in shares]) == (3, [1, 3, 3])
+    assert (pool.processes, [share.processes for share in shares]) == (3, [1, 4, 3])
+
+
+def test_the_longest_run_starts_first_and_gets_the_odd_process():
+    configs = [RunConfig.load(problem) for problem in ("budget", "vm", "storage", "task")]
+    trainings = [Training(config, Path(), checked=None, rivals=None) for config in configs]
+
+    _, shares = scheduler.divide(trainings, EngineOptions(processes=9))
+
+    assert [configs[index].problem for index in longest_first(trainings)] == ["task", "vm", "storage", "budget"]
+    assert [share.processes for share in shares] == [2, 2, 2, 3]
+
+
+@pytest.mark.parametrize(("problem", "n_threads"), [("task", [2]), ("allocenv.examples.tardiness:Tardiness", [])])
+def test_spare_processes_step_the_environments_unless_those_run_a_users_code(monkeypatch, problem, n_threads):
+    offered = []
+    monkeypatch.setattr(Batch, "use_spare_threads", lambda batch, n: offered.append(n))
+    config = RunConfig.load(f"{problem}/two_stage", {"train.n_envs": 8})
+
+    with agent_builder(config, EngineOptions(processes=3)) as build_agent:
+        build_agent(config, config.make_problem(), Logger(folder=None, output_formats=[]))
+
+    assert offered == n_threads
 
 
 def test_processes_that_would_have_no_work_are_refused():
