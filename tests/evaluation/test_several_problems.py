@@ -13,6 +13,7 @@ from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.files.saving import save_results
 from allocenv.evaluation.running import drawing, several
 from allocenv.utils.display.plotting import name_figure
+from allocenv.utils.processes import workers
 from tests.support.training import SHORT_TRAINING, SMALL_PARAMS
 
 pytestmark = pytest.mark.slow
@@ -181,6 +182,19 @@ def test_the_finished_problems_are_shown_if_a_later_one_is_stopped(runs, monkeyp
         allocenv.evaluate([runs / "budget", runs / "vm"], **QUICK, show=True)
 
     assert re.search(r"^budget .*ppo", capsys.readouterr().out, re.M)
+
+
+def test_all_problems_share_the_same_workers(runs, monkeypatch):
+    folders = [runs / "budget", runs / "vm"]
+    pools = []
+    create_executor = workers._create_executor
+    monkeypatch.setattr(workers, "_create_executor", lambda *given: pools.append(given) or create_executor(*given))
+
+    alone, shared = (allocenv.evaluate(folders, **QUICK, processes=processes) for processes in (1, 2))
+
+    assert len(pools) == 1
+    for name in alone.problems:
+        assert [row.objective for row in shared[name].rows] == [row.objective for row in alone[name].rows]
 
 
 # Pictures
