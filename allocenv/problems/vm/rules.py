@@ -6,6 +6,7 @@ from typing import Annotated, Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
+from allocenv.core.resource_state import has_room
 from allocenv.core.rules.facts import Facts
 from allocenv.core.rules.support import EpisodeData, Gains, RuleSupport
 from allocenv.jit import kernel
@@ -13,6 +14,7 @@ from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.units import UNITS, is_gpu
 from allocenv.problems.vm.constraints import RACK
 from allocenv.problems.vm.model import State, is_legal
+from allocenv.problems.vm.observation.look_ahead import NO_PM
 
 DECIMALS = 10  # imagined amounts are rounded, so that a machine without VMs uses exactly nothing; 1 MiB has ten
 _UNITS = np.array([[UNITS["cpu"]], [UNITS["memory"]], [UNITS["gpu"]]])
@@ -126,7 +128,7 @@ class ClusterRules(RuleSupport):
 
         machine_of, n_vms = facts.machine_of, facts.n_vms
         used = np.array([facts.used_cores, facts.used_memory, facts.used_gpus])
-        _, examples, kind_of = np.unique(
+        shapes, examples, kind_of = np.unique(
             state.model.alloc.shape_of[row, : len(machine_of)], return_index=True, return_inverse=True
         )
         sizes = np.array([facts.vm_cores, facts.vm_memory, facts.vm_gpus]).T[examples, :, None]  # [K, 3, 1]
@@ -149,7 +151,9 @@ class ClusterRules(RuleSupport):
             leaving = _finite([gain(*after) for after in zip(after_departure, n_vms - holds, strict=True)])
 
         best_placement = np.full(len(machine_of), -1)
-        _find_best_targets(state.model, row, pairs, kind_of, np.argsort(-arriving, kind="stable"), best_placement)
+        ranking = np.argsort(-arriving, kind="stable")
+        _drop_full_machines(state.model, row, shapes, ranking)
+        _find_best_targets(state.model, row, pairs, kind_of, ranking, best_placement)
         leaving = leaving[kind_of, machine_of]
         best = (best_placement >= 0) * (leaving + arriving[kind_of, best_placement // problem.sizes.variants])
         return Gains(leaving, arriving, kind_of, best_placement, best, is_complete)
@@ -184,12 +188,33 @@ def _restrict_vms(state: State, row: int, forbidden: BoolArray, slot_mask: BoolA
 
 
 @kernel
+def _drop_full_machines(state: State, row: int, shapes: IntArray, ranking: LongArray) -> None:
+    """Keep only the machines with room for each kind's shape, [K], in its ranking, [K, N], and end that with NO_PM.
+
+    Most machines are full, and each VM would otherwise try them all.
+    """
+    for kind in range(len(shapes)):
+        n_kept = 0
+        for pm in ranking[kind]:
+            for variant in range(state.alloc.n_variants[row, shapes[kind]]):
+                if has_room(state.alloc, row, shapes[kind], pm, variant):
+                    ranking[kind, n_kept] = pm
+                    n_kept += 1
+                    break
+
+        if n_kept < ranking.shape[1]:
+            ranking[kind, n_kept] = NO_PM
+
+
+@kernel
 def _find_best_targets(
     state: State, row: int, forbidden: BoolArray, kind_of: LongArray, ranking: LongArray, out: LongArray
 ) -> None:
     """Write each VM's placement, [M], on the first other machine of its kind's ranking, [K, N], that may take it."""
     for vm in range(forbidden.shape[0]):
         for pm in ranking[kind_of[vm]]:
+            if pm == NO_PM:
+                break
             if forbidden[vm, pm] or pm == state.alloc.bin_of[row, vm]:
                 continue
 
