@@ -2,7 +2,7 @@
 
     python -m benchmarks.speed.table [SECTION...]
 
-Without a section, all of them run, which takes about five CPU minutes. Each rewrites only its own table. Compiling is
+Without a section, all of them run, which takes about ten CPU minutes. Each rewrites only its own table. Compiling is
 left out, except in the section `start`; so run `allocenv compile` before that.
 """
 
@@ -19,6 +19,7 @@ SECTIONS = {
     "start": "start:start",
     "step": "environments:step",
     "act": "environments:act",
+    "changes": "changes:changes",
     "own": "own_problem:own_problem",
     "evaluate": "commands:evaluate",
     "commands": "commands:commands",

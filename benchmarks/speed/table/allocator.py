@@ -6,7 +6,7 @@ import numpy as np
 
 import allocenv
 from allocenv.core import Array
-from benchmarks.speed.table.measuring import Cost, Timing, calling, race, timings
+from benchmarks.speed.table.measuring import Rival, Timing, calling, races, timings
 
 N_PROMPTS = (10_000, 100_000)
 RULES = ("shuffle", "retry", "knapsack_rl")
@@ -14,13 +14,13 @@ ROLLOUTS_PER_STEP = 256
 
 
 def allocator() -> Iterator[Timing]:
-    steps, creations, saves = zip(*map(_races, N_PROMPTS), strict=True)
-    yield from timings("Allocator", steps, "a step of shuffle")
-    yield from timings("Allocator", creations, "np.unique of its ids")
-    yield from timings("Allocator", saves, "np.savez of its arrays")
+    steps, creations, saves = zip(*map(_rivals, N_PROMPTS), strict=True)
+    yield from timings("Allocator", races(steps), "a step of shuffle")
+    yield from timings("Allocator", races(creations), "np.unique of its ids")
+    yield from timings("Allocator", races(saves), "np.savez of its arrays")
 
 
-def _races(n_prompts: int) -> list[dict[str, Cost]]:
+def _rivals(n_prompts: int) -> list[dict[str, Rival]]:
     rng = np.random.default_rng(0)
     success_rates = rng.beta(0.6, 0.6, n_prompts)
     ids = [f"q{row}" for row in range(n_prompts)]
@@ -42,7 +42,7 @@ def _races(n_prompts: int) -> list[dict[str, Cost]]:
     saved = allocators["retry"]
     write_arrays = calling(lambda: np.savez("arrays.npz", **saved.arrays()))
     return [
-        race({f"a step of {rule}": calling(step, allocator) for rule, allocator in allocators.items()}),
-        race({"np.unique of its ids": calling(np.unique, ids), "creation": calling(create)}),
-        race({"np.savez of its arrays": write_arrays, "save": calling(saved.save, "allocator.npz")}),
+        {f"a step of {rule}": calling(step, allocator) for rule, allocator in allocators.items()},
+        {"np.unique of its ids": calling(np.unique, ids), "creation": calling(create)},
+        {"np.savez of its arrays": write_arrays, "save": calling(saved.save, "allocator.npz")},
     ]

@@ -15,7 +15,7 @@ from allocenv.problems.storage.readers.registry import read_trace
 from allocenv.problems.task.instances.files import read_instance
 from allocenv.problems.vm.readers.registry import read_cluster
 from benchmarks.clusters.kubernetes_objects import cluster, node, pod
-from benchmarks.speed.table.measuring import Cost, Timing, alone, calling, command, measure
+from benchmarks.speed.table.measuring import Cost, Timing, alone, calling, commands_repeated, measure, repeated
 
 FACTORS = (1, 10)
 PLAN_SECONDS = 0.5
@@ -49,8 +49,7 @@ def files() -> Iterator[Timing]:
         options = [" ".join(f"--{key} {size * factor}" for key, size in sizes.items()) for factor in FACTORS]
         lines = [f"data generate {name} --out {path} {size}" for path, size in zip(paths[name], options, strict=True)]
 
-        command(lines[0])  # for its imports
-        yield Timing(f"data generate {name} {options[0]}", [command(line) for line in lines])
+        yield Timing(f"data generate {name} {options[0]}", commands_repeated(lines))
         if read is not None:
             yield _reading(f"that {name} file", paths[name], read)
 
@@ -68,15 +67,13 @@ def files() -> Iterator[Timing]:
 
 def _reading(name: str, paths: Sequence[str], read: Callable[[str], object]) -> Timing:
     peer_name, peer = PEERS[Path(paths[0]).suffix]
-    measure(partial(read, paths[0]))  # for its imports
-
-    costs = [measure(partial(read, path)) for path in paths]
-    return Timing(f"read {name}", costs, peer_name, [alone(calling(peer, path)) for path in paths])
+    costs = repeated([partial(measure, partial(read, path)) for path in paths])
+    return Timing(f"read {name}", costs, peer_name, alone(*(calling(peer, path) for path in paths)))
 
 
 def _planning(name: str, problem: str, paths: Sequence[str], seconds: float | None = None) -> Timing:
     limit = f"--seconds {seconds}" if seconds else ""
-    costs = [command(f"plan {problem} --input {path} --out plan-{Path(path).stem} {limit}") for path in paths]
+    costs = commands_repeated(f"plan {problem} --input {path} --out plan-{Path(path).stem} {limit}" for path in paths)
     return Timing(name, costs, "its time limit", [Cost(seconds)] * len(paths)) if seconds else Timing(name, costs)
 
 

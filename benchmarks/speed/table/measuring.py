@@ -4,11 +4,13 @@ import contextlib
 import io
 import math
 import os
+import shutil
 import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from types import FrameType
 from typing import NamedTuple, TypeAlias
@@ -20,7 +22,8 @@ from allocenv.cli.app import app
 from allocenv.utils.pause import paused
 
 SLICE_SECONDS = 0.04
-N_TURNS = 3
+N_TURNS = 5
+N_REPEATS = 2
 SAMPLE_SECONDS = 0.01
 
 #: A function that does a little work, and returns its seconds and its units, such as decisions.
@@ -57,18 +60,18 @@ class Timing(NamedTuple):
         return {
             "": self.name,
             "time": " / ".join(map(_duration, seconds)),
-            "exponent": f"{math.log10(seconds[1] / seconds[0]):.2f}" if len(seconds) > 1 else "",
+            "exponent": f"{round(math.log10(seconds[1] / seconds[0]), 2) + 0.0:.2f}" if len(seconds) > 1 else "",
             "MB": " / ".join(f"{cost.megabytes:.0f}" for cost in self.costs if cost.megabytes is not None),
             "ratio": " / ".join(f"{ratio:.1f}" if ratio < 10 else f"{ratio:.0f}" for ratio in ratios),
             "reference": self.reference,
         }
 
 
-def timings(prefix: str, races: Sequence[Mapping[str, Cost]], reference: str) -> Iterator[Timing]:
-    """Yield a row for each rival, given one `race` for each size."""
-    reference_costs = [costs[reference] for costs in races]
-    for name in races[0]:
-        timing = Timing(f"{prefix}: {name}", [costs[name] for costs in races])
+def timings(prefix: str, costs_by_size: Sequence[Mapping[str, Cost]], reference: str) -> Iterator[Timing]:
+    """Yield a row for each rival, given the result of `races`."""
+    reference_costs = [costs[reference] for costs in costs_by_size]
+    for name in costs_by_size[0]:
+        timing = Timing(f"{prefix}: {name}", [costs[name] for costs in costs_by_size])
         yield timing if name == reference else timing._replace(reference=reference, reference_costs=reference_costs)
 
 
@@ -82,24 +85,55 @@ def thread_seconds() -> float:
     return time.thread_time() - paused.cpu
 
 
-def race(rivals: Mapping[str, Rival]) -> dict[str, Cost]:
-    """Return each rival's time per unit of work. They take turns, so that a busy machine slows all of them alike."""
-    totals = {name: np.zeros(2) for name in rivals}
-    for rival in rivals.values():
-        rival()
+def races(rivals_by_size: Sequence[Mapping[str, Rival]]) -> list[dict[str, Cost]]:
+    """Return each rival's time per unit of work at each size, as the median of several turns.
 
-    for _ in range(N_TURNS):
-        for name, rival in rivals.items():
-            end = cpu_seconds() + SLICE_SECONDS
-            totals[name] += rival()
-            while cpu_seconds() < end:
-                totals[name] += rival()
-    return {name: Cost(seconds / units) for name, (seconds, units) in totals.items()}
+    The rivals of all sizes take turns, so that a busy machine slows them alike. The first turn only warms them up.
+    """
+    turns = [{name: [] for name in rivals} for rivals in rivals_by_size]
+    for _ in range(1 + N_TURNS):
+        for rivals, times in zip(rivals_by_size, turns, strict=True):
+            for name, rival in rivals.items():
+                times[name].append(_take_turn(rival))
+    return [{name: Cost(float(np.median(each[1:]))) for name, each in times.items()} for times in turns]
 
 
-def alone(rival: Rival) -> Cost:
-    """Return the time per unit of work of a single rival."""
-    return race({"": rival})[""]
+def _take_turn(rival: Rival) -> float:
+    end = cpu_seconds() + SLICE_SECONDS
+    seconds, units = rival()
+    while cpu_seconds() < end or not units:
+        more_seconds, more_units = rival()
+        seconds += more_seconds
+        units += more_units
+    return seconds / units
+
+
+def repeated(measurements: Sequence[Callable[[], Cost]]) -> list[Cost]:
+    """Return the shortest time and the most memory of each measurement. They take turns, and the first warms them up.
+
+    What one turn has written to the working folder is deleted before the next.
+    """
+    earlier_files = set(Path().iterdir())
+    turns = []
+    for _ in range(1 + N_REPEATS):
+        for path in set(Path().iterdir()) - earlier_files:
+            shutil.rmtree(path) if path.is_dir() else path.unlink()
+        turns.append([measurement() for measurement in measurements])
+
+    return [
+        Cost(min(cost.seconds for cost in costs[1:]), max(cost.megabytes for cost in costs[1:]))
+        for costs in zip(*turns, strict=True)
+    ]
+
+
+def commands_repeated(lines: Iterable[str]) -> list[Cost]:
+    """Return the costs of these allocenv commands, as by `repeated`."""
+    return repeated([partial(command, words) for words in lines])
+
+
+def alone(*rivals: Rival) -> list[Cost]:
+    """Return the time per unit of work of a single rival, given once for each size."""
+    return [costs[""] for costs in races([{"": rival} for rival in rivals])]
 
 
 def calling(function: Callable[..., object], *arguments: object) -> Rival:

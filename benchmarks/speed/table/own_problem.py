@@ -1,14 +1,13 @@
 """A user's `EpisodeProblem`, beside the loop that they would write without allocenv."""
 
 from collections.abc import Iterator
-from functools import partial
 
 import numpy as np
 
 import allocenv
 from allocenv.examples.tardiness import Tardiness
-from benchmarks.speed.table.measuring import Cost, Rival, Timing, calling, command, cpu_seconds, measure, race, timings
-from benchmarks.speed.table.players import N_ROWS, env_player, first_legal, short_run
+from benchmarks.speed.table.measuring import Rival, Timing, calling, command, cpu_seconds, races, timings
+from benchmarks.speed.table.players import N_ROWS, env_player, evaluation_player, first_legal, short_run
 
 N_JOBS = (25, 250)
 N_EVALUATED_DECISIONS = 1000
@@ -21,7 +20,7 @@ def own_problem() -> Iterator[Timing]:
     agent = allocenv.load(run)
     rng = np.random.default_rng(0)
 
-    races = []
+    rivals_by_size = []
     for n_jobs in N_JOBS:
         problem = Tardiness(n_jobs)
         view = problem.view(problem.start(problem.sample_instance(rng)))
@@ -31,14 +30,11 @@ def own_problem() -> Iterator[Timing]:
             "make_sb3": env_player(allocenv.make_sb3(problem, N_ROWS[0]), n_steps=2),
             "agent.decide": calling(agent.decide, view),
         }
-        costs = race(rivals)
-
+        options = {"against": "", "limit": N_EVALUATED_DECISIONS // n_jobs, "progress": False}
         for kind, method in (("a function", first_legal), ("a run", agent)):
-            options = {"against": "", "limit": N_EVALUATED_DECISIONS // n_jobs, "progress": False}
-            seconds, megabytes = measure(partial(allocenv.evaluate, problem, {"agent": method}, **options))
-            costs[f"evaluate, {kind}"] = Cost(seconds / N_EVALUATED_DECISIONS, megabytes)
-        races.append(costs)
-    yield from timings("tardiness", races, "own loop")
+            rivals[f"evaluate, {kind}"] = evaluation_player(problem, method, **options)
+        rivals_by_size.append(rivals)
+    yield from timings("tardiness", races(rivals_by_size), "own loop")
 
     command(f"export onnx {run} --out first.onnx")  # for its imports
     exporting = command(f"export onnx {run} --out second.onnx")

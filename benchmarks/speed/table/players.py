@@ -126,6 +126,16 @@ def predict_player(agent: Any, env: Any, n_steps: int) -> Rival:
     return decide
 
 
+def evaluation_player(problem: str | Problem, agent: object, **options: Any) -> Rival:
+    """Return a rival that times a whole evaluation, and counts the agent's decisions."""
+
+    def evaluate() -> tuple[float, float]:
+        results, seconds = _timed(lambda: allocenv.evaluate(problem, {"agent": agent}, **options))
+        return seconds, sum(row.decisions for row in results.rows)
+
+    return evaluate
+
+
 def short_run(config: str, out: str, settings: Mapping[str, Any]) -> Path:
     """Train for a moment, and return the folder of the run."""
     measure(lambda: allocenv.train(config, overrides=settings, out=out, progress=False))
