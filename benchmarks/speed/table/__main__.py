@@ -4,7 +4,7 @@ It needs Linux and the extra `dev`.
 
     python -m benchmarks.speed.table [SECTION...]
 
-Without a section, all of them run, which takes about five CPU minutes. Each rewrites only its own table. Compiling is
+Without a section, all of them run, which takes about ten CPU minutes. Each rewrites only its own table. Compiling is
 left out, except in the section `start`; so run `allocenv compile` before that.
 """
 
@@ -21,6 +21,7 @@ SECTIONS = {
     "start": "start:start",
     "step": "environments:step",
     "act": "environments:act",
+    "changes": "changes:changes",
     "own": "own_problem:own_problem",
     "evaluate": "commands:evaluate",
     "commands": "commands:commands",
