@@ -35,8 +35,11 @@ def record_basis(result: str, *problems: str, uses_pretrained: bool = True) -> N
 
 
 def changes_since(result: str) -> list[str]:
-    """Return the environment ids and the agents of a result that are not today's. Raises KeyError without a basis."""
-    basis = read_json_object(BASIS_FILE)[result]
+    """Return the environment ids and the agents of a result that are not today's."""
+    basis = read_json_object(BASIS_FILE).get(result)
+    if basis is None:
+        return [f"anything that {BASIS_FILE.name} does not record"]
+
     weights = _checksums(model_cards())
 
     old_ids = [name for name in basis["environments"] if f"allocenv/{name}" not in gymnasium.registry]

@@ -48,7 +48,7 @@ class Figures(NamedTuple):
 
 
 def figures_of(name: str) -> Figures:
-    """Return the figures of a folder in benchmarks/results, or of one of the recorded systems."""
+    """Return the figures of an evaluation in benchmarks/results, or of one of the recorded systems."""
     if name in recorded_systems.EVALUATIONS:
         return _recorded_figures(name)
 
@@ -104,17 +104,19 @@ def by_test_set(evaluations: Mapping[str, str], others: Mapping[str, Sequence[st
     return _with_commands(markdown_grid(headers, rows), list(all_figures.values()))
 
 
-def by_method(evaluation: str, methods: Sequence[str]) -> str:
-    """Return a table of one evaluation, with a row for each of these methods, followed by its command."""
+def by_method(evaluation: str, methods: Sequence[str], with_command: bool = True) -> str:
+    """Return a table of one evaluation, with a row for its heuristic and for each of these methods that has run."""
     figures = figures_of(evaluation)
+    shown = [method for method in figures.costs if method in (figures.heuristic, *methods)]
     rows = [
         [method, figures.objective(method), "" if method == figures.heuristic else figures.difference(method)]
-        for method in sorted(methods, key=figures.costs.__getitem__)
+        for method in sorted(shown, key=figures.costs.__getitem__)
     ]
 
     label = figures.label
     headers = [f"{figures.n_instances} instances", f"{label.name} {label.arrow}", f"vs. {figures.heuristic}"]
-    return _with_commands(markdown_grid(headers, rows), [figures])
+    table = markdown_grid(headers, rows)
+    return _with_commands(table, [figures]) if with_command else f"{table}\n"
 
 
 def by_own_columns(evaluation: str, methods: Sequence[str]) -> str:

@@ -47,7 +47,8 @@ BLOCKS: dict[str, Callable[[], str]] = {
         {"t1": "vm-instances", "openb, whole GPUs": "vm-openb", "google": "google-chunks"},
         {"vmr2l": ["vmr2l"], "planner": ["planner"]},
     ),
-    "vm-empty": partial(by_method, "google-empty", ["greedy", "fewest_first", "planner"]),
+    "vm-empty": partial(by_method, "google-empty", ["pretrained", "greedy", "fewest_first", "planner"]),
+    "energy": partial(by_method, "energy.json", ["two_stage", "look_ahead", "random"], with_command=False),
     "vm-changing": changing.table,
     "storage-placement": partial(
         by_test_set,
@@ -127,5 +128,14 @@ def result_names() -> list[str]:
         *(f"readme/{problem}" for problem in readme_table.PROBLEMS),
         *(f"sb3/{problem}" for problem in sb3_algorithms.PROBLEMS),
         *(f"other_settings/{grid}" for grid in other_settings.GRIDS),
-        *("changing", "knapsack_claim", "online_agents", "scarce_fleet", "simulated_gains", "smollm", "speed"),
+        *(
+            "changing",
+            "energy",
+            "knapsack_claim",
+            "online_agents",
+            "scarce_fleet",
+            "simulated_gains",
+            "smollm",
+            "speed",
+        ),
     ]
