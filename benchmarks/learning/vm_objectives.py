@@ -78,7 +78,7 @@ def measure(setting: Setting) -> dict[str, list[float]]:
         instances=setting.instances,
         limit=setting.n_instances,
         params={"objective": setting.objective, **setting.params},
-        seconds=1.0 if setting.with_planner else None,
+        seconds=1.0,
         progress=False,
     )
     return {name: [round(row.objective, 7) for row in results.rows if row.method == name] for name in results.methods}

@@ -81,12 +81,19 @@ GRIDS = {
         n_instances=96,
         seen=[{}, {"source": "gridlocked", "objective": "gpu:1"}],
         unseen=[
-            *each("objective", "cpu:8", "cpu:32", "cpu:64", "memory:64", "empty", "balance"),
+            *each("objective", "cpu:8", "cpu:32", "cpu:64", "memory:64"),
             *each("source", "roomy", "crowded", "odd", "pods"),
             *each("max_moves", 3, 40),
             {"move_price": 0.3},
-            {"source": "gpus", "objective": "fill"},
         ],
+        shared={"n_pms": 40, "max_moves": 12},
+    ),
+    "general": Grid(
+        "vm",
+        ("general", "vmr2l"),
+        n_instances=96,
+        seen=[{"objective": "empty"}, {"source": "gpus", "objective": "fill"}],
+        unseen=[{"objective": "balance"}, {"source": "crowded", "objective": "empty"}],
         shared={"n_pms": 40, "max_moves": 12},
     ),
     "storage": Grid(
