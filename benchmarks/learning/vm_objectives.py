@@ -1,7 +1,7 @@
 """Measure the pretrained `vm_general` and a linear policy against the heuristics, for empty, balance and fill.
 
 python -m benchmarks.learning.vm_objectives                       # print the stored figures
-python -m benchmarks.learning.vm_objectives --rerun [SETTING...]  # measure again first, in about ten minutes
+python -m benchmarks.learning.vm_objectives --rerun [SETTING...]  # measure again first, in about three minutes
 
 The linear policy has the agent's features and training; its card names the command. Google's clusters and Alibaba's
 need `allocenv data get`.
@@ -81,7 +81,8 @@ def measure(setting: Setting) -> dict[str, list[float]]:
         seconds=1.0,
         progress=False,
     )
-    return {name: [round(row.objective, 7) for row in results.rows if row.method == name] for name in results.methods}
+    rows = results.final().rows  # without the planner's shorter limits
+    return {name: [round(row.objective, 7) for row in rows if row.method == name] for name in results.methods}
 
 
 def stored_objectives() -> dict[str, dict[str, list[float]]]:
