@@ -5,11 +5,11 @@ import gc
 import io
 import re
 import sys
-from importlib.metadata import version
 from typing import Annotated
 
 import typer
 
+import allocenv
 from allocenv.cli.benchmark import benchmark_command
 from allocenv.cli.compare import compare_command
 from allocenv.cli.compile import compile_command
@@ -56,7 +56,7 @@ def _add_group(parent: typer.Typer, name: str, summary: str, cls: type[ProblemGr
 
 def _print_version(requested: bool) -> None:
     if requested:
-        typer.echo(f"allocenv {version('allocenv')}")
+        typer.echo(f"allocenv {allocenv.__version__}")
         raise typer.Exit
 
 

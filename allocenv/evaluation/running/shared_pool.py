@@ -35,7 +35,8 @@ class SharedPool(ExitStack):
         index = [each is job for each in self.jobs].index(True)
         if self._pool is None:
             worker_jobs = [WorkerJob(each, agents_in_this_process(each, self.engine)) for each in self.jobs]
-            all_jobs = _AllJobs([Parcel(each) for each in map(PreparedJob, worker_jobs, self.runners)])
+            pairs = zip(worker_jobs, self.runners, strict=True)
+            all_jobs = _AllJobs([Parcel(PreparedJob(each, runner)) for each, runner in pairs])
 
             max_workers = n_tasks if job is self.jobs[-1] else sys.maxsize
             inputs = [each.setting.problem for each in self.jobs]
