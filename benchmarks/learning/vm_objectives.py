@@ -15,10 +15,10 @@ from typing import Any, NamedTuple
 import numpy as np
 
 import allocenv
-from allocenv.agents.files.model_cards import model_cards
 from allocenv.core.reporting.statistics import difference_interval
 from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.files.io import write_atomically
+from benchmarks.pages.basis import record_basis
 from benchmarks.pages.marks import STORED
 
 STORED_FILE = STORED / "vm_objectives.json"
@@ -87,7 +87,7 @@ def measure(setting: Setting) -> dict[str, list[float]]:
 
 def stored_objectives() -> dict[str, dict[str, list[float]]]:
     """Return what `measure` gave, by setting."""
-    objectives: dict[str, dict[str, list[float]]] = json.loads(STORED_FILE.read_text("utf-8"))["settings"]
+    objectives: dict[str, dict[str, list[float]]] = json.loads(STORED_FILE.read_text("utf-8"))
     return objectives
 
 
@@ -105,10 +105,11 @@ def _row(label: str, objectives: Mapping[str, list[float]], methods: tuple[str, 
     return [f"{label} ({len(reference)})", best, *cells]
 
 
-def table() -> str:
-    """Return the Markdown table, with its footer."""
+def table(min_instances: int = 1) -> str:
+    """Return the Markdown table of the settings that have so many clusters, with its footer."""
     methods = (AGENT, LINEAR, "fewest_first", PLANNER)
-    rows = [_row(label, objectives, methods) for label, objectives in stored_objectives().items()]
+    labels = [label for label, setting in SETTINGS.items() if setting.n_instances >= min_instances]
+    rows = [_row(label, stored_objectives()[label], methods) for label in labels]
     footer = (
         "`python -m benchmarks.learning.vm_objectives --rerun`; the lead over the best heuristic in percent, on this "
         "many test clusters; ± is the paired 95% confidence interval. The planner has one second."
@@ -122,11 +123,8 @@ def main() -> None:
     labels = parser.parse_args().rerun
 
     for label in [] if labels is None else labels or SETTINGS:
-        card = model_cards()["vm_general"]
-        stored = stored_objectives() if STORED_FILE.exists() else {}
-        settings = stored | {label: measure(SETTINGS[label])}
-        document = {"environment": card["environment"], "weights": card["weights_checksum"], "settings": settings}
-        write_atomically(STORED_FILE, json.dumps(document) + "\n")
+        write_atomically(STORED_FILE, json.dumps(stored_objectives() | {label: measure(SETTINGS[label])}) + "\n")
+        record_basis("vm_objectives", "vm")
         print(f"{label}: done", flush=True)
 
     print(table())

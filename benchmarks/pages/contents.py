@@ -9,7 +9,7 @@ from allocenv.evaluation.suite.task import REAL, SYNTHETIC
 from allocenv.problems.registry import REGISTRY
 from benchmarks.clusters import changing
 from benchmarks.leaderboard.run import tasks_page
-from benchmarks.learning import sb3_algorithms
+from benchmarks.learning import sb3_algorithms, vm_objectives
 from benchmarks.pages import (
     knapsack_claim,
     online_agents,
@@ -47,7 +47,8 @@ BLOCKS: dict[str, Callable[[], str]] = {
         {"t1": "vm-instances", "openb, whole GPUs": "vm-openb", "google": "google-chunks"},
         {"vmr2l": ["vmr2l"], "planner": ["planner"]},
     ),
-    "vm-empty": partial(by_method, "google-empty", ["pretrained", "greedy", "fewest_first", "planner"]),
+    "vm-objectives": partial(vm_objectives.table, min_instances=10),
+    "vm-empty": partial(by_method, "google-empty", ["greedy", "planner"]),
     "energy": partial(by_method, "energy.json", ["two_stage", "look_ahead", "random"], with_command=False),
     "vm-changing": changing.table,
     "storage-placement": partial(
@@ -137,5 +138,6 @@ def result_names() -> list[str]:
             "simulated_gains",
             "smollm",
             "speed",
+            "vm_objectives",
         ),
     ]

@@ -45,6 +45,7 @@ class Grid(NamedTuple):
         unseen: the others.
         shared: the parameters of all settings.
         heuristics: those among which the best is the reference.
+        title: the grid's name in the summary, if its problem has another grid there.
     """
 
     problem: str
@@ -54,6 +55,7 @@ class Grid(NamedTuple):
     unseen: Sequence[Params]
     shared: Params = MappingProxyType({})
     heuristics: str = "naive,heuristic"
+    title: str = ""
 
     def settings(self) -> Iterator[tuple[str, Params]]:
         """Yield the label and all parameters of each setting."""
@@ -93,6 +95,7 @@ GRIDS = {
         seen=[{"objective": "empty"}, {"source": "gpus", "objective": "fill"}],
         unseen=[{"objective": "balance"}, {"source": "crowded", "objective": "empty"}],
         shared={"n_pms": 40, "max_moves": 12},
+        title="vm, other objectives",
     ),
     "storage": Grid(
         "storage",
@@ -232,7 +235,7 @@ def summary_table() -> str:
         if leads:
             worst, *_, best = sorted(leads, key=leads.__getitem__)
             cells = ["{:+.1f} ± {:.1f}, with {}".format(*leads[label], label) for label in (worst, best)]
-            rows.append([grid.problem, str(len(leads)), *cells])
+            rows.append([grid.title or grid.problem, str(len(leads)), *cells])
 
     table = markdown_grid(["problem", "settings", "at its worst", "at its best"], rows)
     return f"{table}\n\n`python -m benchmarks.pages.other_settings`; synthetic test instances.\n"
