@@ -1,8 +1,7 @@
 # Two commands for a newcomer: `make demo` and `make test`. Both set everything up first.
-PYTHON ?= python3
+PYTHON ?= python$(shell cat .python-version)
 VENV := .venv
 BIN := $(VENV)/bin
-LOWEST := .venv-lowest
 PIP_MARK := $(VENV)/.installed-pip
 LIBRARY_MARK := $(VENV)/.installed-library
 TEST_MARK := $(VENV)/.installed-test
@@ -21,7 +20,7 @@ PYTEST_OPTIONS := -q -n $(WORKERS) --dist loadgroup $(if $(TIMES),--times='$(TIM
 NOTEBOOK_OPTIONS := --nbmake --nbmake-timeout=900
 PYTEST = PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin" $(BIN)/python -m pytest $(PYTEST_OPTIONS)
 
-.PHONY: setup kubernetes server trl sphinx demo demo-notice demo-commands test test-all lowest kernels kernel-list check constraints bench readme notebooks docs clean
+.PHONY: setup kubernetes server trl sphinx demo demo-notice demo-commands test test-all kernels kernel-list check constraints bench readme notebooks docs clean
 .DEFAULT_GOAL := help
 
 help:  ## what there is
@@ -30,9 +29,9 @@ help:  ## what there is
 # With another version of Python, pip would fail much later, on a package that has no wheel for it.
 # The pip that comes with Python can be years old, and a third slower.
 $(PIP_MARK): constraints.txt pyproject.toml setup.py
-	@$(PYTHON) -c 'import sys; sys.exit(not (3, 10) <= sys.version_info[:2] <= (3, 14))' 2>/dev/null || { \
-		echo "allocenv needs Python 3.10 to 3.14, but '$(PYTHON) --version' says: $$($(PYTHON) --version 2>&1)." \
-			"Name another one, as in: make $(MAKECMDGOALS) PYTHON=python3.13" >&2; exit 2; }
+	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info[:2] != (3, 14))' 2>/dev/null || { \
+		echo "allocenv needs Python 3.14, but '$(PYTHON) --version' says: $$($(PYTHON) --version 2>&1)." \
+			"Name another one, as in: make $(MAKECMDGOALS) PYTHON=/path/to/python3.14" >&2; exit 2; }
 	$(PYTHON) -m venv $(VENV)
 	$(INSTALL) pip==26.3.1
 	@touch $@
@@ -95,11 +94,6 @@ test: $(TEST_MARK)  ## the fast tests of every problem, agent and command; ARGS=
 test-all: setup  ## all tests and the notebooks; ARGS='-m data' for only those that need real data
 	$(PYTEST) $(NOTEBOOK_OPTIONS) $(ARGS)
 
-lowest:  ## the fast tests and a short run on every problem, with the oldest Python and packages that pyproject.toml allows; needs micromamba
-	.ci/environment lowest $(LOWEST) -r pyproject.toml --extra dev --extra parquet -e .
-	$(LOWEST)/bin/python -m pytest $(PYTEST_OPTIONS) $(NOTEBOOK_OPTIONS) $(or $(ARGS),-m 'not slow and not data' tests)
-	$(LOWEST)/bin/python tests/support/train_every_problem.py
-
 kernels: setup  ## the tests of the dynamics, and of what users pass to agents, with bounds checks
 	NUMBA_BOUNDSCHECK=1 $(BIN)/python -m pytest -q tests/core/test_resource_state.py tests/agents/acting/test_observations.py tests/problems/*/test_dynamics.py tests/problems/*/*/test_dynamics.py
 
@@ -112,7 +106,7 @@ check: setup  ## ruff, mypy, import contracts
 	$(BIN)/lint-imports
 
 constraints:  ## pin what pyproject.toml asks for, on every supported Python; needs uv; keeps pins that still fit
-	uv pip compile --quiet --universal --python-version 3.10 --extra dev --extra docs --extra serve --extra trl --extra smollm --no-annotate \
+	uv pip compile --quiet --universal --python-version $(shell cat .python-version) --extra dev --extra docs --extra serve --extra trl --extra smollm --no-annotate \
 		--custom-compile-command 'make constraints' --output-file constraints.txt pyproject.toml
 
 kernel-list: setup  ## write the list from which kernels are compiled side by side; after adding a kernel or changing its arguments
@@ -135,4 +129,4 @@ docs: sphinx  ## build the documentation site from READMEs, notebooks and docstr
 	cp out/docs/README.html out/docs/index.html
 
 clean:  ## remove the environment and what was built; your runs and results stay
-	rm -rf $(VENV) $(LOWEST) build dist *.egg-info out/demo out/docs
+	rm -rf $(VENV) build dist *.egg-info out/demo out/docs

@@ -13,7 +13,7 @@ export MYPY_CACHE_DIR=$caches/mypy
 export HYPOTHESIS_STORAGE_DIRECTORY=$caches/hypothesis
 
 if ! command -v micromamba >/dev/null; then
-    echo "$0 needs micromamba on the PATH, to get other versions of Python and a torch without CUDA." >&2
+    echo "$0 needs micromamba on the PATH, to get a torch without CUDA." >&2
     echo "Install it as https://mamba.readthedocs.io describes. \`make check test-all\` works without it." >&2
     exit 2
 fi

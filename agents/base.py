@@ -3,7 +3,7 @@
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config import RunConfig
@@ -163,7 +163,7 @@ class Trainable(AgentSettings, ABC):
 
 
 #: A function that builds a config's agent, in this process (`build_agent`) or on a cluster.
-AgentBuilder: TypeAlias = Callable[[RunConfig, Problem, "Logger"], Trainable]
+type AgentBuilder = Callable[[RunConfig, Problem, Logger], Trainable]
 
 
 def build_agent(config: RunConfig, problem: Problem, logger: "Logger") -> Trainable:

@@ -8,7 +8,7 @@ to a clone. So an upgrade never decides about stored work.
 import re
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 from allocenv.agents.config.imports import import_paths
 from allocenv.agents.config.overrides import flatten_tables
@@ -34,7 +34,7 @@ from allocenv.utils.hashing import checksum, fingerprint
 
 #: A hash for each part of the code, by a name such as `my_file:MyNetwork` or `allocenv.problems.vm`. Only the user's
 #: parts have a colon. The entry `VERSION` is the version of allocenv; those before 0.17 did not record it.
-Code: TypeAlias = dict[str, str]
+type Code = dict[str, str]
 VERSION = "version"
 
 AGENTS_PACKAGE = "allocenv.agents"

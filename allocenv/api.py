@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import fields, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, SupportsInt, TypeAlias
+from typing import TYPE_CHECKING, Any, SupportsInt
 
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config.overrides import PARAMS_PREFIX, distinct_settings, read_overrides
@@ -48,8 +48,8 @@ if TYPE_CHECKING:
     from allocenv.evaluation.conclusion.result import TrainResult
     from allocenv.evaluation.report.comparison import Comparison
 
-PathLike: TypeAlias = str | os.PathLike[str]
-Config: TypeAlias = PathLike | Mapping[str, Any]
+PathLike = str | os.PathLike[str]
+type Config = PathLike | Mapping[str, Any]
 
 _log = logging.getLogger(__name__)
 

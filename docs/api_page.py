@@ -139,7 +139,8 @@ INTRODUCTION = """# Python API
 
 Everything is imported from `allocenv`, unless its name shows a module. A program that uses these names
 [keeps working after an upgrade](../how_to/upgrade.md). `PROBLEMS` holds the class of each built-in problem by its name.
-`HEURISTICS` holds functions that take a random generator and return a policy for any problem."""
+`HEURISTICS` holds functions that take a random generator and return a policy for any problem.
+`__version__` is the version of allocenv."""
 
 OPENINGS = {
     "Errors": "The command line reports a `UserError` or an `OSError` in one line. Any other error is a bug, in "
@@ -197,7 +198,7 @@ def _default(value: object) -> object:
 
 def _graph_tables() -> str:
     source = inspect.getsource(graph)
-    tables = source[source.index("class Nodes(") : source.index("Table: TypeAlias")].strip()
+    tables = source[source.index("class Nodes(") : source.index("Table = ")].strip()
     return (
         "### The tables of a graph\n\nEach lists the entries of episode `b` from `starts[b]` up to `starts[b + 1]`, "
         f"and indices count through all episodes.\n\n```python\n{tables}\n```"

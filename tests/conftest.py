@@ -5,7 +5,6 @@ import math
 import os
 import sys
 from collections.abc import Generator
-from importlib import import_module
 from itertools import count
 from pathlib import Path
 
@@ -51,8 +50,8 @@ def pytest_xdist_auto_num_workers() -> int:
     return max(1, min(usable_cores(), usable_bytes() // WORKER_BYTES, MAX_WORKERS))
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> Generator[None, None, None]:
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Mark the notebooks as long, skip what Windows lacks, and give every test a group that runs in one process."""
     for item in items:
         if item.path.suffix == ".ipynb":
@@ -63,13 +62,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> Generator[None, N
             item.add_marker(pytest.mark.skipif(sys.platform == "win32", reason=f"needs {posix.args[0]}"))
         if not item.get_closest_marker("xdist_group"):
             item.add_marker(pytest.mark.xdist_group(_default_group(item.path)))
-
-    yield
-
-    # xdist 3.8 appends the group to `_nodeid`, but pytest 9.2 has replaced that attribute by `_id`.
-    for item in items:
-        if hasattr(item, "_id") and hasattr(item, "_nodeid"):
-            item._id = import_module("_pytest.nodeid").coerce_node_id(item._nodeid)
 
 
 def _default_group(path: Path) -> str:

@@ -40,6 +40,10 @@ OBSERVATION_KEYS = {"slots", "bins", "context", "slot_mask", "slot_bin", "stage"
 
 #: The configs whose agents need another kind of action, observation or simulation. Each has its own charts.
 OTHER_SETTINGS = {
+    "vm/balance": {"objective": "balance", "view": 2},
+    "vm/empty": {"objective": "empty", "view": 2},
+    "vm/fill": {"objective": "fill", "view": 2, "source": "gpus"},
+    "vm/general": {"objective": "empty", "view": 2},
     "missions/projects_maskable_ppo": {"preset": "plain_projects"},
     "storage/harmonia": {"loop": "open", "accounting": "background"},
     "storage/page_value": {"loop": "open", "accounting": "background"},

@@ -383,7 +383,7 @@ def test_a_cluster_is_trained_for_the_objective_of_its_plan_with_a_network_that_
     config, notes = planned("vm", data=write_clusters())
 
     assert config.params["objective"] == allocenv.plan("vm", "clusters/0", seconds=0.01).document.objective == "empty"
-    assert (config.init, config.agent_params.network) == (None, "tree")  # no pretrained agent holds for it
+    assert (config.init, config.agent_params.network) == ("vm_general", "tree")
     assert "as `allocenv plan` would choose" in notes
     assert planned("vm", {"objective": "cpu:16"}, "clusters")[0].init == "vm_two_stage"
     assert "a chunk that fits" in fails("train", "vm", "--input", "clusters", "--set", "objective=cpu:64")

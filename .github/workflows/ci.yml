@@ -15,7 +15,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
           cache: pip
           cache-dependency-path: constraints.txt
       - uses: mamba-org/setup-micromamba@v2
@@ -28,25 +28,21 @@ jobs:
           restore-keys: run-
       - run: bash .ci/run
 
-  # The fast tests on the other versions and systems, by commands that need no Make.
+  # The fast tests on the other systems, by commands that need no Make.
   fast:
     runs-on: ${{ matrix.system }}
     timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
-        system: [ubuntu-latest]
-        python: ["3.10", "3.12", "3.13", "3.14"]
-        include:
-          - { system: windows-latest, python: "3.13" }
-          - { system: macos-latest, python: "3.13" }
+        system: [windows-latest, macos-latest]
     env:
       OMP_NUM_THREADS: "1"
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
-          python-version: ${{ matrix.python }}
+          python-version-file: .python-version
           cache: pip
           cache-dependency-path: constraints.txt
       - uses: actions/cache@v4
@@ -55,7 +51,7 @@ jobs:
             ~/.cache/allocenv/kernels
             ~/Library/Caches/allocenv/kernels
             ~/AppData/Local/allocenv/Cache/kernels
-          key: fast-${{ matrix.system }}-${{ matrix.python }}-${{ github.sha }}
-          restore-keys: fast-${{ matrix.system }}-${{ matrix.python }}-
+          key: fast-${{ matrix.system }}-${{ github.sha }}
+          restore-keys: fast-${{ matrix.system }}-
       - run: python -m pip install -c constraints.txt -e ".[dev]"
       - run: python -m pytest -q -n auto --dist loadgroup -m "not slow and not data" tests

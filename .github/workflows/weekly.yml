@@ -19,7 +19,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.12"
+          python-version-file: .python-version
       - uses: mamba-org/setup-micromamba@v2
       - name: Install the newest dependencies and the optional packages
         run: |
@@ -47,14 +47,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stages: [slow tutorial, long cores, ray trl server kubernetes fallback, windows, lowest]
+        stages: [slow tutorial, long cores, ray trl server kubernetes fallback, windows]
     env:
       PIP_EXTRA_INDEX_URL: https://download.pytorch.org/whl/cpu
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - uses: mamba-org/setup-micromamba@v2
       - if: matrix.stages == 'windows'
         run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends wine wine64 binutils
@@ -70,6 +70,6 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.12"
+          python-version-file: .python-version
       - run: pip install -e '.[dev]' verl
       - run: pytest --fail-on-skip tests/tools/budget/trainers/test_verl.py

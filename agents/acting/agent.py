@@ -5,7 +5,7 @@ B is the number of environments, and A that of the actions.
 
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 from numpy.typing import ArrayLike
@@ -30,9 +30,9 @@ from allocenv.wrappers.spaces import PLACEMENT
 from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
 
 #: A batch of observations from B environments: every array has B rows, and so has the `Graph`, if there is one.
-Observations: TypeAlias = Mapping[str, Array]
+type Observations = Mapping[str, Array]
 #: An agent's recurrent state, such as an LSTM's hidden state; None for stateless agents.
-AgentState: TypeAlias = Any
+type AgentState = Any
 
 NO_VIEW = "This one takes no view: use `predict` on an observation"
 
@@ -159,7 +159,7 @@ class Agent(ABC):
     def pair_probabilities(self, batch: Batch) -> Array:
         """Return the probability of each slot with each placement, [S, L], in a batch of one row."""
         two_step_batch = TwoStepBatch(batch)
-        graph = {GRAPH: batch.graph()} if self.graph else {}
+        graph: dict[str, Any] = {GRAPH: batch.graph()} if self.graph else {}
         sizes = batch.problem.sizes
 
         slot_probabilities = np.ones(1)

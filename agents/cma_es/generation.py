@@ -48,7 +48,7 @@ class Outcomes(NamedTuple):
     ranges: Array  # [P, 2, T]  the lowest and the highest value of each term that a candidate has met
 
     @classmethod
-    def of(cls, rounds: Sequence[RoundResult]) -> "Outcomes":
+    def of(cls, rounds: Sequence[RoundResult]) -> Outcomes:
         """Join the rounds, in the order of their candidates."""
         by_candidate = [episodes for result in rounds for episodes in result.episodes]
         return cls(
@@ -68,7 +68,7 @@ class GenerationJob:
     seed: int
     measures_ranges: bool = True  # the features of a built-in problem are scaled by hand, and need no limits
 
-    def prepare(self) -> "GenerationJob":
+    def prepare(self) -> GenerationJob:
         """Return the work, which needs no preparation."""
         return self
 

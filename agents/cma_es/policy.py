@@ -55,7 +55,7 @@ class Terms(NamedTuple):
     factors: tuple[Term, ...]  # [K - 2]
 
     @classmethod
-    def of(cls, problem: Problem, has_products: bool) -> "Terms":
+    def of(cls, problem: Problem, has_products: bool) -> Terms:
         """Return the terms of a problem that has a graph, in the order of its columns."""
         schema = observed_schema(problem)
         context = [Term(CONTEXT, name, column) for column, name in enumerate(schema.context)]
@@ -140,7 +140,7 @@ class LinearPolicy(NamedTuple):
         """Return one action per row, [B, 2]."""
         return self.decisions(batch.graph()).best(batch.n)
 
-    def compiled_network(self, sizes: Sizes) -> "LinearPolicy | None":
+    def compiled_network(self, sizes: Sizes) -> LinearPolicy | None:
         """Return the policy itself if it can decide from the arrays of a single slot; see `compiled.py`.
 
         It cannot if it reads a problem's own graph, or if each row of a batch has its own weights.
@@ -295,14 +295,13 @@ def _pair_feature(live: LiveObservation, placement: int, column: int) -> float:
     first_of_bin = first_of_slot + obs.slots.shape[2]
     n_variants = live.placement_mask.shape[1] // obs.bins.shape[1]
 
-    value: float
     if column < first_of_slot:
         value = live.placement_features[0, placement, column]
     elif column < first_of_bin:
         value = obs.slots[0, 0, column - first_of_slot]
     else:
         value = obs.bins[0, placement // n_variants, column - first_of_bin]
-    return value
+    return float(value)
 
 
 @kernel

@@ -12,7 +12,7 @@ import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from allocenv.agents.config.catalog import config_names
 from allocenv.agents.config.errors import ConfigError
@@ -51,7 +51,7 @@ INHERIT = "inherit"
 OWN_DATA = "own_data."
 
 #: A TOML file; a built-in config such as `vm/vmr2l`; a problem, alone or with an agent; or the tables of a file.
-ConfigSource: TypeAlias = str | os.PathLike[str] | Mapping[str, Any]
+type ConfigSource = str | os.PathLike[str] | Mapping[str, Any]
 
 
 class Layer(NamedTuple):
@@ -85,7 +85,7 @@ class ConfigLayers:
     has_input: bool = False
 
     @classmethod
-    def read(cls, config: ConfigSource, overrides: Mapping[str, Any] | None) -> "ConfigLayers":
+    def read(cls, config: ConfigSource, overrides: Mapping[str, Any] | None) -> ConfigLayers:
         """Read a config and its overrides. Raises InputError if there is no such config, or a bare key is unknown."""
         changes = Layer("--set" if is_command_line() else "overrides", read_overrides(overrides))
 
@@ -105,7 +105,7 @@ class ConfigLayers:
         return layers
 
     @classmethod
-    def _of_file(cls, file: ConfigTables, changes: Layer) -> "ConfigLayers":
+    def _of_file(cls, file: ConfigTables, changes: Layer) -> ConfigLayers:
         problem, agent = (str(file.tables.get(key)) for key in ("problem", "agent"))
         inherits = read_value(file.tables.get(INHERIT, True), bool, file.source, INHERIT)
         is_known = _are_known(problem, agent)  # otherwise `RunConfig` says what is wrong
@@ -123,7 +123,7 @@ class ConfigLayers:
         return cls(base, overrides=_checked(changes, base), stands_alone=True)
 
     @classmethod
-    def _on_built_in(cls, name: str, file: Layer, overrides: Layer) -> "ConfigLayers":
+    def _on_built_in(cls, name: str, file: Layer, overrides: Layer) -> ConfigLayers:
         name = _with_form(name, {**file.entries, **overrides.entries})
         base = _for_problem(resolve_config(name, _chosen(overrides, "agent")), overrides)
         return cls(base, file=_checked(file, base), overrides=_checked(overrides, base))
@@ -144,17 +144,17 @@ class ConfigLayers:
         own_keys = as_entries(self.base.tables) if self.stands_alone else {}
         return {*(".".join(key.split(".")[:2]) for key in own_keys), *self.settings, *self.recipe}
 
-    def with_overrides(self, values: Mapping[str, Any]) -> "ConfigLayers":
+    def with_overrides(self, values: Mapping[str, Any]) -> ConfigLayers:
         """Return the layers with further overrides, which take the place of any that have the same keys."""
         entries = {key: value for key, value in self.overrides.entries.items() if key not in values}
         return replace(self, overrides=_checked(self.overrides._replace(entries={**entries, **values}), self.base))
 
-    def for_own_data(self) -> "ConfigLayers":
+    def for_own_data(self) -> ConfigLayers:
         """Return the layers for `--input`, in which the user's entries under [own_data] are settings of the file."""
         entries = {**self.file.entries, **_own_data(self.users_entries)}
         return replace(self, file=self.file._replace(entries=entries), has_input=True)
 
-    def with_recipe(self, entries: Mapping[str, Any]) -> "ConfigLayers":
+    def with_recipe(self, entries: Mapping[str, Any]) -> ConfigLayers:
         """Return the layers with further entries in the recipe. Those that the user has set are left out."""
         users_entries = self.users_entries
         defaults = {key: value for key, value in entries.items() if key not in users_entries}

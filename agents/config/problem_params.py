@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 from datetime import date, time
 from functools import reduce
 from inspect import getmodule, isfunction
-from types import NoneType, UnionType
-from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
+from types import NoneType
+from typing import Any, Literal, get_args, get_origin, get_type_hints
 
 from allocenv.agents.config.errors import ConfigError
 from allocenv.agents.config.overrides import to_plain
@@ -19,6 +19,7 @@ from allocenv.core import Problem
 from allocenv.core.instances.supply import describe_source
 from allocenv.problems.registry import PROBLEMS, resolve_form
 from allocenv.utils.code.imports import import_path, validate_arguments
+from allocenv.utils.code.type_hints import alternatives
 from allocenv.utils.errors import UserError
 
 READING_OPTIONS = ("columns", "format")  # the parameters that have a command-line option of their own
@@ -88,10 +89,8 @@ def storable_params(params: Mapping[str, Any], source: str, table_name: str) -> 
 
 
 def _read_param(value: object, type_hint: Any, source: str, dotted_key: str) -> object:
-    is_union = get_origin(type_hint) in (Union, UnionType)
-    alternatives = get_args(type_hint) if is_union else (type_hint,)
-    plain_types = [alternative for alternative in alternatives if _is_plain_type(alternative)]
-    object_types = [alternative for alternative in alternatives if alternative not in plain_types]
+    plain_types = [alternative for alternative in alternatives(type_hint) if _is_plain_type(alternative)]
+    object_types = [alternative for alternative in alternatives(type_hint) if alternative not in plain_types]
 
     if object_types and type(value) not in _PLAIN_TYPES:
         return value
@@ -115,5 +114,5 @@ def _is_plain_type(type_hint: Any) -> bool:
     if origin is Literal:
         return True
 
-    is_container = origin in (list, tuple, dict, Union, UnionType)
-    return is_container and all(_is_plain_type(argument) for argument in get_args(type_hint))
+    entry_types = [each for argument in get_args(type_hint) for each in alternatives(argument)]
+    return origin in (list, tuple, dict) and all(map(_is_plain_type, entry_types))

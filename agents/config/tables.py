@@ -2,13 +2,11 @@
 
 import dataclasses
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from allocenv.agents.config.errors import ConfigError
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.validation import convert
-
-T = TypeVar("T")
 
 
 def get_table(tables: Mapping[str, Any], name: str, source: str) -> Mapping[str, Any]:
@@ -22,7 +20,7 @@ def get_table(tables: Mapping[str, Any], name: str, source: str) -> Mapping[str,
 NO_KEY = {"is_key": False}  # the metadata of a field that no file may set
 
 
-def read_table(table: Mapping[str, Any], table_class: type[T], source: str, table_name: str) -> T:
+def read_table[T](table: Mapping[str, Any], table_class: type[T], source: str, table_name: str) -> T:
     """Return a table as a dataclass.
 
     Args:
@@ -38,7 +36,7 @@ def read_table(table: Mapping[str, Any], table_class: type[T], source: str, tabl
     return read_value(dict(table), table_class, source, table_name)
 
 
-def read_value(value: object, value_type: type[T], source: str, dotted_key: str) -> T:
+def read_value[T](value: object, value_type: type[T], source: str, dotted_key: str) -> T:
     """Return one entry as the given type. Raises ConfigError if it has another type or is out of range."""
     return convert(value, value_type, source, dotted_key, error_class=ConfigError)
 

@@ -1,6 +1,6 @@
 """Reading and writing TOML."""
 
-import sys
+import tomllib
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -9,11 +9,6 @@ import tomli_w
 
 from allocenv.agents.config.errors import ConfigError
 from allocenv.utils.files.io import read_text
-
-if sys.version_info >= (3, 11):
-    import tomllib
-else:
-    import tomli as tomllib
 
 
 def read_toml(path: Path) -> dict[str, Any]:

@@ -3,15 +3,15 @@
 import math
 import re
 from dataclasses import dataclass
-from typing import Annotated, TypeAlias
+from typing import Annotated
 
 from msgspec import Meta
 
 from allocenv.agents.config.bounds import Count, LearningRate
 from allocenv.utils.errors import FieldError
 
-_EnvCount: TypeAlias = Annotated[int, Meta(ge=1, le=2**16)]
-_ThreadCount: TypeAlias = Annotated[int, Meta(ge=1, le=2**10)]
+_EnvCount = Annotated[int, Meta(ge=1, le=2**16)]
+_ThreadCount = Annotated[int, Meta(ge=1, le=2**10)]
 
 #: TensorBoard smooths curves as it opens. With fewer points, a curve would end well short of the agent's last value.
 N_EVALUATIONS = 25

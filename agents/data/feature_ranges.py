@@ -5,7 +5,6 @@ larger instances. The values are only reported and never clipped, since some fea
 """
 
 from collections.abc import Mapping, Sequence
-from typing import TypeAlias
 
 import numpy as np
 
@@ -17,7 +16,7 @@ from allocenv.core.solving.rollout import Policy, rollout
 from allocenv.problems.registry import built_in
 
 #: The lowest and the highest value of each feature, by `GROUP/NAME`.
-FeatureRanges: TypeAlias = Mapping[str, tuple[float, float]]
+type FeatureRanges = Mapping[str, tuple[float, float]]
 
 # The episodes in which the ranges are measured at the end of a run
 DECISIONS = 2_000

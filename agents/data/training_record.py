@@ -149,7 +149,7 @@ def _can_read(config: RunConfig) -> bool:
         config.make_problem().sample_instance(np.random.default_rng(0))
         if "source" in config.params:
             config.make_validation_problem().sample_instance(np.random.default_rng(0))
-    except (UserError, MissingData):
+    except UserError, MissingData:
         return False
     return True
 

@@ -22,7 +22,7 @@ class RunFiles(NamedTuple):
     progress: Path
 
     @classmethod
-    def of(cls, folder: Path, index: int) -> "RunFiles":
+    def of(cls, folder: Path, index: int) -> RunFiles:
         """Return the files of the training with this index."""
         return cls(folder / f"{index}.log", folder / f"{index}.progress")
 
@@ -35,7 +35,7 @@ class RunFiles(NamedTuple):
         """Return the share of the steps that are done; None if the file is still to be written."""
         try:
             return float(self.progress.read_text(encoding="utf-8"))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
 
     def read_lines(self) -> list[str]:
@@ -68,7 +68,7 @@ class Relay:
             self._bars.add_task(each.label, total=1.0, visible=False, status="starting") for each in trainings
         ]
 
-    def __enter__(self) -> "Relay":
+    def __enter__(self) -> Relay:
         self._bars.start()
         return self
 

@@ -146,7 +146,7 @@ def _clear_folders(trainings: Sequence[Training]) -> None:
 
 def _train_in_turn(
     trainings: Sequence[Training], shares: Sequence[EngineOptions], stop_requested: threading.Event
-) -> Generator[Ending, None, None]:
+) -> Generator[Ending]:
     for training, share in zip(trainings, shares, strict=True):
         if stop_requested.is_set():
             return

@@ -13,7 +13,6 @@ from contextlib import ExitStack, contextmanager, nullcontext, redirect_stderr, 
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TypeAlias
 
 from allocenv.agents.base import Trainable
 from allocenv.agents.config import RunConfig
@@ -34,7 +33,7 @@ from allocenv.utils.processes.workers import Workers
 POLL_SECONDS = 0.2
 
 #: A training that has ended, with its result or its error; None if it was stopped.
-Ending: TypeAlias = tuple[Training, TrainedRun | Exception | None]
+type Ending = tuple[Training, TrainedRun | Exception | None]
 
 
 def train_side_by_side(
@@ -42,7 +41,7 @@ def train_side_by_side(
     shares: Sequence[EngineOptions],
     engine: EngineOptions,
     stop_requested: threading.Event,
-) -> Generator[Ending, None, None]:
+) -> Generator[Ending]:
     """Run the trainings in an engine's workers, each with its share of processes, and yield each as it ends.
 
     After a request to stop, no further one starts, and those that are training write a checkpoint.
@@ -93,7 +92,7 @@ class RunsJob:
         """Return the files in which a training reports."""
         return RunFiles.of(self.message_folder, index)
 
-    def prepare(self) -> "RunsJob":
+    def prepare(self) -> RunsJob:
         """Load the user's classes, rules and solvers."""
         for register in self.registrations.open():
             register()

@@ -66,7 +66,7 @@ def manifest_with_choices(manifest: dict[str, Any]) -> dict[str, Any]:
     next command. A length that was not recorded is None.
     """
     sessions = [{"total_steps": None, **session} for session in manifest.get("sessions", [])]
-    first_session = sessions[0] if sessions else {}
+    first_session: dict[str, Any] = sessions[0] if sessions else {}
     settings = manifest.get("settings", {})
 
     command = first_session.get("command", "")

@@ -4,12 +4,11 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TypeAlias
 
 from allocenv.agents.files.runs import without_seed
 
 #: A run's settings as texts, by dotted key; see `RunConfig.shown_settings`.
-Settings: TypeAlias = Mapping[str, str]
+type Settings = Mapping[str, str]
 
 MAX_SHOWN_SETTINGS = 3
 

@@ -21,7 +21,7 @@ class StepUnit:
     per_step: float = 1.0
 
     @classmethod
-    def of_validations(cls, evaluations: Sequence[Mapping[str, float]]) -> "StepUnit":
+    def of_validations(cls, evaluations: Sequence[Mapping[str, float]]) -> StepUnit:
         """Return the unit `decisions` of a run with these validations. It is exact at the last one."""
         if not evaluations or DECISIONS not in evaluations[-1]:
             return cls()

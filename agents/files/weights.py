@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from safetensors import SafetensorError
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from torch import Tensor
 
 #: A network's tensors by name.
-Weights: TypeAlias = Mapping[str, "Tensor"]
+type Weights = Mapping[str, Tensor]
 
 FEATURE_INPUTS = "feature_inputs"  # the name of the layer that knows a user's features; see `nn/feature_inputs.py`
 

@@ -101,5 +101,5 @@ def as_action(name: str, output: Any) -> int:
     try:
         scalar = output.item() if hasattr(output, "item") else output
         return operator.index(scalar)
-    except (TypeError, ValueError, RuntimeError):
+    except TypeError, ValueError, RuntimeError:
         raise UserError(f"{name}: expected one integer, an index into obs['action_mask'], got {output!r}.") from None

@@ -89,7 +89,7 @@ def is_episode_rule(source: object) -> bool:
     """Return whether this is a function that needs two arguments: a state and a view. An agent needs only one."""
     try:
         parameters = inspect.signature(source).parameters.values()  # type: ignore[arg-type]
-    except (TypeError, ValueError):  # the object is no function, or a built-in one
+    except TypeError, ValueError:  # the object is no function, or a built-in one
         return False
 
     positional = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)

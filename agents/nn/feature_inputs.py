@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import numpy as np
 import torch
@@ -28,8 +28,6 @@ from allocenv.core import BoolArray, FloatArray, LongArray, Problem
 from allocenv.core.graph.graph import Graph
 from allocenv.problems.registry import built_in
 from allocenv.utils.display.log import warn_once
-
-FeaturesT = TypeVar("FeaturesT", FloatArray, Tensor)
 
 _PADDED_ARRAYS = ("slots", "bins", "placements")  # networks take a row of zeros in these for padding
 # The arrays of `FeatureColumns` that are saved with the weights
@@ -106,7 +104,7 @@ class FeatureInputs(nn.Module):
         self._watched: dict[str, Moments] = {}
 
     @classmethod
-    def of(cls, problem: Problem, reads_graph: bool) -> "FeatureInputs | None":
+    def of(cls, problem: Problem, reads_graph: bool) -> FeatureInputs | None:
         """Return the layer for a problem's arrays or for its graph; None if all its features are built in."""
         if built_in(type(problem)) and not problem.adds_features:
             return None
@@ -139,7 +137,7 @@ class FeatureInputs(nn.Module):
             if has_varied.any():
                 columns.standardise(moments, has_varied)
 
-    def forward(self, group: str, features: FeaturesT) -> FeaturesT:
+    def forward[FeaturesT: (FloatArray, Tensor)](self, group: str, features: FeaturesT) -> FeaturesT:
         """Return the features [..., F] of one array or type of node as the network reads them."""
         has_padding = not self.reads_graph and group in _PADDED_ARRAYS
         if group in self._watched:

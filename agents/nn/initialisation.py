@@ -3,7 +3,6 @@
 import warnings
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TypeAlias, TypeVar
 
 import torch
 from torch import Tensor, nn
@@ -12,13 +11,11 @@ from torch.nn.parameter import is_lazy
 
 from allocenv.utils.errors import UserError
 
-NetworkT = TypeVar("NetworkT", bound=nn.Module)
-
 #: Parameters, each with the value that its network's constructor has given it.
-OwnWeights: TypeAlias = dict[nn.Parameter, Tensor]
+type OwnWeights = dict[nn.Parameter, Tensor]
 
 
-def build_orthogonal(build: Callable[[], NetworkT], output_gain: float) -> NetworkT:
+def build_orthogonal[NetworkT: nn.Module](build: Callable[[], NetworkT], output_gain: float) -> NetworkT:
     """Build a network, and give its linear layers orthogonal weights and no bias, unless it has initialised them.
 
     Layers with a single output are scaled by the gain. Torch's default weights shrink a signal in every layer, so that
@@ -38,7 +35,7 @@ def build_orthogonal(build: Callable[[], NetworkT], output_gain: float) -> Netwo
     return network
 
 
-def build_with_own_weights(build: Callable[[], NetworkT]) -> tuple[NetworkT, OwnWeights]:
+def build_with_own_weights[NetworkT: nn.Module](build: Callable[[], NetworkT]) -> tuple[NetworkT, OwnWeights]:
     """Build a network. Return it with a copy of all weights but those that are torch's defaults for a linear layer."""
     rng_states: dict[nn.Linear, Tensor] = {}
 

@@ -27,7 +27,7 @@ OPTIMIZERS = {
     "adam": Optimizer(torch.optim.Adam, {"eps": 1e-5, "fused": True}),  # `eps` as in SB3
 }
 
-#: Torch's optimisers that cannot train our networks. They go by name, since older versions lack some.
+#: Torch's optimisers that cannot train our networks.
 _UNSUITED = {
     "LBFGS": "needs a closure that computes the loss again, which Stable-Baselines3 does not pass",
     "Muon": "takes only matrices, but the networks have biases too",

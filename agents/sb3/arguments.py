@@ -2,7 +2,7 @@
 
 import inspect
 from dataclasses import asdict, make_dataclass
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any
 
 from msgspec import Meta
 from sb3_contrib import QRDQN, MaskablePPO
@@ -52,7 +52,7 @@ _ARGUMENT_TYPES: dict[str, object] = {
 }
 
 #: The fallback type for unknown arguments.
-_AnyValue: TypeAlias = bool | int | float | str | dict[str, Any] | tuple[int | float, ...] | None
+_AnyValue = bool | int | float | str | dict[str, Any] | tuple[int | float, ...] | None
 
 #: Arguments that are set elsewhere in the config, or that `train` does not use.
 _RESERVED_ARGUMENTS = frozenset(

@@ -44,7 +44,7 @@ class FrozenSetNetwork(NamedTuple):
     placement_score: FloatArray  # [W + 1]
 
     @classmethod
-    def of(cls, extractor: SetExtractor) -> "FrozenSetNetwork":
+    def of(cls, extractor: SetExtractor) -> FrozenSetNetwork:
         """Return a copy of an extractor's current weights."""
         slot_in, _, slot_out, _ = extractor.of_slot
         bin_in, _, bin_out, _ = extractor.of_bin
@@ -144,7 +144,7 @@ class _Buffers(NamedTuple):
     vectors: tuple[FloatArray, ...]  # four of [W]  scratch space
 
     @classmethod
-    def zeros(cls, network: FrozenSetNetwork, obs: Observation, n_placements: int) -> "_Buffers":
+    def zeros(cls, network: FrozenSetNetwork, obs: Observation, n_placements: int) -> _Buffers:
         width = network.width
         return cls(
             slots=np.zeros((*obs.slots.shape[:2], width), np.float32),

@@ -1,7 +1,7 @@
 """The [agent_params] config table for Stable-Baselines3 algorithms. This module does not import torch."""
 
 from dataclasses import dataclass, field
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any
 
 from msgspec import Meta
 
@@ -13,11 +13,11 @@ DEFAULT_SETTINGS = {"total_steps": 200_000, "n_envs": 32, "learning_rate_decay":
 SOAP_LEARNING_RATE = 1e-2
 ADAM_LEARNING_RATE = 1e-3  # also for an algorithm's own optimiser, and for a user's
 
-Width: TypeAlias = Annotated[int, Meta(ge=1, le=10_000)]
-RolloutLength: TypeAlias = Annotated[int, Meta(ge=1, le=1_000_000)]
-BatchSize: TypeAlias = Annotated[int, Meta(ge=2, le=10_000_000)]
-EpochCount: TypeAlias = Annotated[int, Meta(ge=1, le=10_000)]
-GradientNorm: TypeAlias = Annotated[float, Meta(ge=1e-9, le=1e9)]
+Width = Annotated[int, Meta(ge=1, le=10_000)]
+RolloutLength = Annotated[int, Meta(ge=1, le=1_000_000)]
+BatchSize = Annotated[int, Meta(ge=2, le=10_000_000)]
+EpochCount = Annotated[int, Meta(ge=1, le=10_000)]
+GradientNorm = Annotated[float, Meta(ge=1e-9, le=1e9)]
 
 
 @dataclass(frozen=True)

@@ -8,7 +8,7 @@ Source: Schulman et al., "Proximal Policy Optimization Algorithms", 2017, sectio
 
 from collections import defaultdict
 from collections.abc import Callable
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 import numpy as np
 import sb3_contrib
@@ -31,7 +31,7 @@ ERROR_SCALES = "error_scales"  # [B, 2]  the rollout's mean squared errors: summ
 WHOLE_RETURN_SHARE = 0.15
 
 #: The metrics of each minibatch of an update, under SB3's names.
-History: TypeAlias = dict[str, list[float]]
+type History = dict[str, list[float]]
 
 
 class Minibatch(NamedTuple):

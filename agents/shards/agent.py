@@ -9,7 +9,7 @@ Source: Wijmans et al., "DD-PPO", ICLR 2020, section 3. We wait for slow ranks, 
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
 from functools import cached_property
-from typing import Any, TypeAlias
+from typing import Any
 
 from stable_baselines3.common.logger import Logger
 
@@ -25,7 +25,7 @@ from allocenv.agents.shards.settings import shard_config
 from allocenv.core import Problem
 from allocenv.core.solving.rollout import Policy
 
-RankStarter: TypeAlias = Callable[[RunConfig, Problem], AbstractContextManager[Ranks]]
+type RankStarter = Callable[[RunConfig, Problem], AbstractContextManager[Ranks]]
 
 
 def build_for_training(config: RunConfig, problem: Problem, logger: Logger) -> Trainable:

@@ -10,7 +10,7 @@ from functools import cached_property, partial
 from logging.handlers import BufferingHandler
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, TypeAlias
+from typing import Any
 
 import torch
 
@@ -23,7 +23,7 @@ from allocenv.utils.errors import ArgumentError
 from allocenv.utils.processes.workers import Workers, allowed_processes
 
 #: `ranks(function, *arguments)` calls `function(rank, *arguments)` on each `Rank` at once, and returns the results.
-Ranks: TypeAlias = Callable[..., list[Any]]
+type Ranks = Callable[..., list[Any]]
 
 
 @contextmanager

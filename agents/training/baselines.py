@@ -12,7 +12,7 @@ from concurrent.futures import wait
 from contextlib import AbstractContextManager, nullcontext, suppress
 from itertools import starmap
 from pathlib import Path
-from typing import NamedTuple, TypeAlias, TypedDict
+from typing import NamedTuple, TypedDict
 
 import numpy as np
 from filelock import FileLock
@@ -46,7 +46,7 @@ LITTLE_ROOM = 0.01
 BOUND = "bound"  # the baseline that is not a solver
 POLL_SECONDS = 0.01  # how long training waits for the baselines after each iteration
 
-_SolversByKind: TypeAlias = Mapping[str, Mapping[str, SolverSpec]]
+type _SolversByKind = Mapping[str, Mapping[str, SolverSpec]]
 
 
 class BaselineResults(NamedTuple):

@@ -55,7 +55,7 @@ class TrainingProgress:
         self._logged_step = steps_done
         self._logged_time = time.monotonic()
 
-    def __enter__(self) -> "TrainingProgress":
+    def __enter__(self) -> TrainingProgress:
         self._bar.start()
         self._log(self._logged_step)
         return self

@@ -3,7 +3,7 @@
 import math
 from collections.abc import Callable
 from copy import deepcopy
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from allocenv.agents.base import Trainable, is_due
 from allocenv.agents.config.train import N_EVALUATIONS
@@ -16,7 +16,7 @@ EARLY_SHARES = (0.25, 0.5)  # of the first interval, in which an agent learns th
 
 #: Called after each evaluation with the step, and the cost of the checkpoint that would stand for the run if it ended
 #: there. That is NaN, which pruners ignore, until an evaluation has no invalid episode.
-CostCallback: TypeAlias = Callable[[int, float], None]
+type CostCallback = Callable[[int, float], None]
 
 
 class _PendingStep(NamedTuple):

@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
 from functools import cached_property
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import numpy as np
 
@@ -36,9 +36,9 @@ CHOICE_DECISIONS = 15_000  # the decisions that each run plays when one of sever
 MAX_CHOICE_INSTANCES = 500
 
 #: Metric values by name. Evaluation metrics always include `OBJECTIVE`.
-Metrics: TypeAlias = Mapping[str, float]
+type Metrics = Mapping[str, float]
 #: A function that returns a policy's metrics, such as a `Validation` instance.
-PolicyEvaluator: TypeAlias = Callable[[Policy], Metrics]
+type PolicyEvaluator = Callable[[Policy], Metrics]
 
 
 class MeanMetrics(dict[str, float]):
@@ -76,7 +76,7 @@ class Validation:
         self.instances = [instance for _, instance in members]
 
     @classmethod
-    def of(cls, config: RunConfig) -> "Validation":
+    def of(cls, config: RunConfig) -> Validation:
         """Return the validation of a config's runs. It does not depend on the agent, or on what it trains on."""
         return cls(config.make_validation_problem(), config.train.n_eval_episodes)
 
@@ -90,7 +90,7 @@ class Validation:
         problem = fitted_problem if fitted_problem.sizes == self.given_problem.sizes else self.given_problem
         return problem.without_shaping()
 
-    def for_choosing(self) -> "Validation":
+    def for_choosing(self) -> Validation:
         """Return the validation that chooses among several runs. It has more instances, if the problem draws them."""
         if not self.may_grow or isinstance(self.given_problem.instance_supply, InstanceList):
             return self
@@ -135,7 +135,7 @@ class ValidationRank(NamedTuple):
     cost: float  # the objective if all episodes are valid, and otherwise minus the return
 
     @classmethod
-    def of(cls, metrics: Metrics) -> "ValidationRank":
+    def of(cls, metrics: Metrics) -> ValidationRank:
         """Return the rank of a validation's metrics."""
         invalid_share = metrics.get(INVALID, 0.0) or float(math.isnan(metrics[OBJECTIVE]))
         return cls(invalid_share, -metrics[RETURN] if invalid_share else metrics[OBJECTIVE])

@@ -87,7 +87,7 @@ class Validator:
         self._running = None
         return metrics
 
-    def __enter__(self) -> "Validator":
+    def __enter__(self) -> Validator:
         return self
 
     def __exit__(self, *exception: Any) -> None:

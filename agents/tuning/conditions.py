@@ -42,7 +42,7 @@ class StoredSearch:
     defaults_follow: bool = True  # whether a trial's values also change the defaults that depend on them
 
     @classmethod
-    def read(cls, folder: Path) -> "StoredSearch":
+    def read(cls, folder: Path) -> StoredSearch:
         """Read a search's file. Raises InputError if it is missing or damaged."""
         file = folder / SEARCH_FILE
         return convert(formats.SEARCH.read(file), cls, str(file))

@@ -4,7 +4,7 @@ import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.overrides import flatten_tables
@@ -15,7 +15,7 @@ from allocenv.agents.tuning.trials import Trial
 from allocenv.utils.errors import UserError
 
 #: Given values by dotted key, it returns the config that `train` would have with them as further overrides.
-Configure: TypeAlias = Callable[[Mapping[str, Any]], RunConfig]
+type Configure = Callable[[Mapping[str, Any]], RunConfig]
 
 NEW_SEARCH_ADVICE = "Undo that, or start a new search with --set name=NAME"
 
@@ -33,7 +33,7 @@ class TrialConfigs:
     @classmethod
     def continuing(
         cls, searched: RunConfig, configure: Configure, folder: Path, trials: Sequence[Trial]
-    ) -> "TrialConfigs":
+    ) -> TrialConfigs:
         """Return the configs for a folder that may already hold trials.
 
         Raises:

@@ -8,7 +8,7 @@ import warnings
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 from functools import cached_property, partial
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 from stable_baselines3.common.logger import Logger
@@ -55,7 +55,7 @@ from allocenv.utils.display.log import warn_once
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.sb3 import AllocVecEnv
 
-Network: TypeAlias = BaseTwoStageNetwork | BaseGraphNetwork
+type Network = BaseTwoStageNetwork | BaseGraphNetwork
 
 #: The methods that the agent calls, by built-in network.
 _METHODS = {
@@ -189,7 +189,7 @@ class TwoStageAgent(TwoStageSettings, OnPolicyAgent):
         return self.env if isinstance(self.env, GraphVecEnv) else StepInputs(self.env.batch)
 
     @cached_property
-    def variant_agents(self) -> tuple["TwoStageAgent", ...]:
+    def variant_agents(self) -> tuple[TwoStageAgent, ...]:
         """An agent for each of `ppo_variants`, with its own environments and optimiser, and this agent's network."""
         agents = []
         for changes in self.config.agent_params.ppo_variants:

@@ -51,7 +51,7 @@ class PartialPlans(NamedTuple):
     gaps: Array  # [B]
     keys: LongArray  # [B]  equal for plans that lead to equivalent states
 
-    def take(self, rows: Array) -> "PartialPlans":
+    def take(self, rows: Array) -> PartialPlans:
         return PartialPlans._make(column[rows] for column in self)
 
 

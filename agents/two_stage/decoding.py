@@ -6,7 +6,7 @@ Shapes: B instances, S slots, L placements, P features of a placement.
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, Protocol, TypeAlias, cast
+from typing import Any, NamedTuple, Protocol, cast
 
 import numpy as np
 
@@ -31,7 +31,7 @@ class LogitScorer(Protocol):
     """Computes the masked logits of both stages for a sequence of observations."""
 
     @property
-    def network(self) -> "Decodable": ...
+    def network(self) -> Decodable: ...
 
     def fits(self, obs: Observation, /) -> bool:
         """Return whether it can score an observation of this shape."""
@@ -70,7 +70,7 @@ class GraphDecodable(ABC):
         """Score the decisions of a graph. Raises UserError if it has another schema than the network."""
 
 
-AnyDecodable: TypeAlias = Decodable | GraphDecodable
+type AnyDecodable = Decodable | GraphDecodable
 
 
 @dataclass

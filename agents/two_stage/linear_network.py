@@ -5,7 +5,6 @@ placement.
 """
 
 from collections.abc import Mapping
-from typing import TypeAlias
 
 import torch
 from torch import Tensor, nn
@@ -17,7 +16,7 @@ from allocenv.agents.two_stage.linear_rule import with_rule
 
 DEFAULT_SCALE = 15.0  # from 5 to 25, the validation scores of three tasks were much the same
 
-_Observation: TypeAlias = Mapping[str, Tensor]
+type _Observation = Mapping[str, Tensor]
 
 
 class LinearNetwork(BaseTwoStageNetwork):

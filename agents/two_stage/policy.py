@@ -196,7 +196,7 @@ class TwoStageBuffer(DictRolloutBuffer):
     def add(self, obs: dict[str, Array], *args: Any, **kwargs: Any) -> None:  # type: ignore[override]
         super().add(obs | self.inputs.as_dict(), *args, **kwargs)
 
-    def get(self, batch_size: int | None = None) -> Generator[DictRolloutBufferSamples, None, None]:  # type: ignore[override]
+    def get(self, batch_size: int | None = None) -> Generator[DictRolloutBufferSamples]:  # type: ignore[override]
         # Samples are numbered environment by environment, so neighbours are consecutive steps.
         samples = np.flatnonzero(self.is_played.T)
         sequence_of_sample = np.arange(len(samples)) // self.sequence_length

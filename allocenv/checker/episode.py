@@ -1,7 +1,6 @@
 """One episode in a state of its own, in which the masks are checked against each other and against the dynamics."""
 
 from collections.abc import Callable
-from typing import TypeAlias
 
 import numpy as np
 
@@ -14,7 +13,7 @@ from allocenv.core.graph.graph import Graph
 from allocenv.core.problem.episode import EpisodeProblem
 
 #: Chooses one of the indices at which a mask is True.
-Choice: TypeAlias = Callable[[BoolArray], int]
+type Choice = Callable[[BoolArray], int]
 
 SLOTS_PER_STEP = 4  # of both the offered and the other slots, so many have their placements checked
 GRAPH_SLOTS_PER_STEP = 8  # have their decisions in the graph compared with their placements

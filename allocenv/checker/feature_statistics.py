@@ -1,7 +1,7 @@
 """The centres and spreads of a user's features, as random play shows them. Agents standardise by them."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import numpy as np
 
@@ -31,7 +31,7 @@ MAX_SPREAD_RATIO = 10.0  # the outliers swamp the rest if the standard deviation
 MAD_TO_SPREAD = 1.48  # of a normal distribution, whose median absolute deviation is 1 / 1.48 of its standard deviation
 
 #: For each array of an observation, or each type of node, the name of each column. None stands for a built-in feature.
-ColumnNames: TypeAlias = Mapping[str, Sequence[str | None]]
+type ColumnNames = Mapping[str, Sequence[str | None]]
 
 
 class FeatureRows(NamedTuple):

@@ -119,13 +119,13 @@ def changed_part(view: View, other_view: View) -> str:
 def have_same_observation(first: Batch, second: Batch) -> bool:
     """Return whether all that an agent can observe of two batches is equal, including every legal pair."""
     observations = first.observe(), second.observe()
-    if not all(map(np.array_equal, *observations)):
+    if not all(map(np.array_equal, *observations, strict=False)):
         return False
     if first.problem.graph_schema is not None:
         return first.graph() == second.graph()
 
     pairs = (batch.problem.legal_pairs(batch.state, observations[0].slot_mask) for batch in (first, second))
-    return all(map(np.array_equal, *pairs))
+    return all(map(np.array_equal, *pairs, strict=False))
 
 
 def count_same_steps(problem: Problem, instance: Instance, variant: Instance, actions: IntArray) -> int:

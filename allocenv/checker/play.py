@@ -171,7 +171,7 @@ class Play:
 
         try:
             return checksum(pickle.dumps(instance))
-        except (pickle.PicklingError, AttributeError, TypeError):  # such as a class that is defined in a function
+        except pickle.PicklingError, AttributeError, TypeError:  # such as a class that is defined in a function
             return ""
 
     def _choice(self) -> Choice:

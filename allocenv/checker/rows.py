@@ -39,12 +39,12 @@ class Rows:
         self.arrays = dict(named_arrays(state))
         self._episode_arrays = {name: array for name, array in self.arrays.items() if not _is_scratch(problem, name)}
 
-    def copy_from(self, other: "Rows") -> None:
+    def copy_from(self, other: Rows) -> None:
         """Take on the state of as many rows of the same problem."""
         for name, array in self.arrays.items():
             array[...] = other.arrays[name]
 
-    def differences(self, row: int, alone: "Rows") -> list[str]:
+    def differences(self, row: int, alone: Rows) -> list[str]:
         """Return the names of the arrays in which a row differs from a state of one row, apart from scratch space."""
         arrays = self._episode_arrays
         return [name for name, array in arrays.items() if not are_close(array[row], alone.arrays[name][0])]

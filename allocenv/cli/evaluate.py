@@ -92,7 +92,7 @@ def _compare_command(saved: Sequence[Path], problems_or_runs: Sequence[str]) -> 
     return command_line(*program_words(), "compare", *paths_for_report(saved, folders))
 
 
-def _has_invalid_results(results: "allocenv.Results") -> bool:
+def _has_invalid_results(results: allocenv.Results) -> bool:
     from allocenv.core.problem.episode import DEAD_END
     from allocenv.evaluation.kinds import PRETRAINED, YOURS
     from allocenv.heuristics import HEURISTICS

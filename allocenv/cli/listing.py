@@ -66,7 +66,8 @@ def print_config(name: str) -> None:
         if (built_in_config := config_name(*split_agent(str(source)))) in config_names():
             print(read_text(find_config(built_in_config)), end="")
         else:
-            print(format_toml({key: value for key, value in RunConfig.load(source).to_dict().items() if key != "name"}))
+            tables = RunConfig.load(source).to_stored()  # without its format, a copy would be migrated as an old one
+            print(format_toml({key: value for key, value in tables.items() if key != "name"}))
 
 
 def print_problem(name: str, details: bool) -> None:

@@ -114,7 +114,7 @@ def train_command(
     _print_next_step(result, out)
 
 
-def _print_next_step(result: "allocenv.TrainResult", out: Path) -> None:
+def _print_next_step(result: allocenv.TrainResult, out: Path) -> None:
     """Name the folder of a single problem's best agent, or else that of all runs, and the commands that follow."""
     from allocenv.agents.config.commands import OTHER_DATA, program_words  # `--help` stays fast
     from allocenv.agents.files.runs import common_folder

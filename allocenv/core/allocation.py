@@ -21,7 +21,7 @@ class Allocation(NamedTuple):
     rows: ResourceState
 
     @classmethod
-    def of(cls, demand: ArrayLike, capacity: ArrayLike) -> "Allocation":
+    def of(cls, demand: ArrayLike, capacity: ArrayLike) -> Allocation:
         """Return an allocation in which all items are unplaced.
 
         Args:

@@ -3,15 +3,14 @@
 from collections.abc import Iterator
 from functools import cache
 from operator import gt
-from typing import Annotated, Any, NamedTuple, TypeVar, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, NamedTuple, get_args, get_origin, get_type_hints
 
 import numpy as np
 from numpy.typing import ArrayLike, DTypeLike
 
 from allocenv.core.types import Array, State
+from allocenv.utils.code.type_hints import alternatives
 from allocenv.utils.errors import UserError
-
-Record = TypeVar("Record")
 
 MAX_INDEX = 2**31 - 1
 
@@ -22,7 +21,7 @@ class _ArrayField(NamedTuple):
     dtype: DTypeLike
 
 
-def allocate_arrays(record_class: type[Record], /, **sizes: int) -> Record:
+def allocate_arrays[Record](record_class: type[Record], /, **sizes: int) -> Record:
     """Return a NamedTuple of zero-filled arrays, with shapes and dtypes taken from its annotations.
 
     Example:
@@ -64,14 +63,14 @@ def _array_fields(record_class: type) -> list[_ArrayField]:
 
 
 def _scalar_type(array_type: object) -> Any:
-    """Return the scalar of `NDArray[scalar]`, which NumPy before 2.5 expands to `ndarray[shape, dtype[scalar]]`."""
-    argument = get_args(array_type)[-1]
+    """Return the scalar of `NDArray[scalar]`, or of `ndarray[shape, dtype[scalar]]`."""
+    argument = get_args(*alternatives(array_type))[-1]
     return get_args(argument)[0] if get_origin(argument) is np.dtype else argument
 
 
 def copy_padded(target: Array, source: Array, padding: float = 0) -> None:
     """Copy an array into the corner of a larger one, and pad the rest. Raises ValueError if it does not fit."""
-    if source.ndim != target.ndim or any(map(gt, source.shape, target.shape)):
+    if source.ndim != target.ndim or any(map(gt, source.shape, target.shape, strict=True)):
         raise ValueError(f"Expected an array that fits into the shape {target.shape}, got {source.shape}.")
 
     target[...] = padding

@@ -6,10 +6,9 @@ from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from functools import cached_property
 from inspect import unwrap
-from typing import TYPE_CHECKING, Any, Generic
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
 
 import numpy as np
-from typing_extensions import Self, TypeVar
 
 from allocenv.core.arrays import as_indices, copy_arrays, load_arrays, named_arrays, spread_row, take_rows
 from allocenv.core.graph.derived import derive_graph

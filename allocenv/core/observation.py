@@ -62,7 +62,7 @@ class FeatureNames(NamedTuple):
         """The first view that has all columns."""
         return max(_view_of(name) for names in self for name in names)
 
-    def in_view(self, view: int) -> "FeatureNames":
+    def in_view(self, view: int) -> FeatureNames:
         """Return the columns that a view has. They are the first ones of each array."""
         return FeatureNames._make(tuple(name for name in names if _view_of(name) <= view) for names in self)
 
@@ -87,7 +87,7 @@ class Observation(NamedTuple):
     slot_bin: IntArray  # [B, S]  the bin that holds the slot's item, or NO_BIN
 
     @classmethod
-    def zeros(cls, n_rows: int, sizes: Sizes) -> "Observation":
+    def zeros(cls, n_rows: int, sizes: Sizes) -> Observation:
         """Return an empty observation for `Problem.observe` to fill: zero features, no legal slots, no placed items."""
         slot_bin = np.empty((n_rows, sizes.slots), np.int32)
         slot_bin.fill(NO_BIN)  # faster than `np.full`, and this runs in every step

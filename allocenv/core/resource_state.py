@@ -47,7 +47,7 @@ class ResourceState(NamedTuple):
     n_bins: IntArray  # [B]
 
     @staticmethod
-    def allocate(n_rows: int, items: int, bins: int, resources: int = 1, variants: int = 1) -> "ResourceState":
+    def allocate(n_rows: int, items: int, bins: int, resources: int = 1, variants: int = 1) -> ResourceState:
         """Return an empty state in which each item has a shape of its own.
 
         Args:
@@ -60,7 +60,7 @@ class ResourceState(NamedTuple):
         return empty_resource_state(n_rows, items, bins, resources, shapes=items, variants=variants)
 
     @staticmethod
-    def of(demand: ArrayLike, capacity: ArrayLike) -> "ResourceState":
+    def of(demand: ArrayLike, capacity: ArrayLike) -> ResourceState:
         """Return the state of a single episode, row 0, with all items unplaced. An `Allocation` hides the row.
 
         Args:

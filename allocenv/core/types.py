@@ -4,7 +4,7 @@ Shapes are written with these axis letters: B rows of a batch, S slots, M items,
 K item shapes.
 """
 
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -16,5 +16,5 @@ BoolArray = NDArray[np.bool_]
 Array = NDArray[Any]  # float64, unless a comment says otherwise
 
 # For code that works on any problem. A problem names its own types: `class VM(Problem[Episode, Cluster])`.
-State: TypeAlias = Any  # a NamedTuple of arrays [B, ...], which may be nested
-Instance: TypeAlias = Any  # the description of one situation, such as a cluster or a mission
+State = Any  # a NamedTuple of arrays [B, ...], which may be nested
+Instance = Any  # the description of one situation, such as a cluster or a mission

@@ -26,7 +26,7 @@ def is_downloaded(dataset: Dataset, folder: Path) -> bool:
     try:
         contents = [(folder / file).read_bytes() for file in dataset.files]
         return content_checksum(contents) == dataset.content_sha256
-    except (OSError, EOFError, zlib.error, lzma.LZMAError):
+    except OSError, EOFError, zlib.error, lzma.LZMAError:
         return False
 
 
@@ -107,7 +107,7 @@ def _fetch_from_archive(source: Repository, mirror: str | None, on_progress: Pro
         return _extract(fetch_url(url, on_progress), source.originals)
     except HostError:
         raise
-    except (DownloadError, tarfile.TarError, EOFError, OSError):
+    except DownloadError, tarfile.TarError, EOFError, OSError:
         return {}  # a mirror may hold only the individual files
 
 

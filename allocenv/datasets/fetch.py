@@ -9,7 +9,6 @@ from collections.abc import Callable
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from http.client import HTTPException
-from typing import TypeAlias
 from urllib.error import HTTPError, URLError
 from urllib.parse import urlsplit
 
@@ -26,7 +25,7 @@ MAX_WAIT_SECONDS = 90.0  # if it asks for more, the user is told to come back la
 TEMPORARY_STATUSES = (429, 500, 502, 503, 504)
 
 #: Called with the number of bytes just received and the length of any upcoming wait, in seconds.
-ProgressCallback: TypeAlias = Callable[[int, float], None]
+type ProgressCallback = Callable[[int, float], None]
 
 
 class DownloadError(UserError):
@@ -116,5 +115,5 @@ def _retry_after(error: HTTPError) -> float:
 
     try:
         return max(0.0, parsedate_to_datetime(header).timestamp() - time.time())
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return DEFAULT_RETRY_AFTER_SECONDS

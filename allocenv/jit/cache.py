@@ -69,7 +69,7 @@ class KernelCache(_Cache):  # type: ignore[misc]
 
         try:
             self._lock(path, MAX_WAIT_SECONDS)
-        except (OSError, NotImplementedError):  # a timeout, a read-only folder, or a file system without locks
+        except OSError, NotImplementedError:  # a timeout, a read-only folder, or a file system without locks
             return None
         return _load_entry(path, target)  # another process may have compiled it meanwhile
 

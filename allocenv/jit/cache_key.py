@@ -14,7 +14,7 @@ from functools import cache
 from hashlib import blake2b
 from pathlib import Path
 from types import BuiltinFunctionType, CodeType, FunctionType, ModuleType
-from typing import TypeAlias, cast
+from typing import cast
 
 import numba
 import numpy as np
@@ -30,7 +30,7 @@ from allocenv.utils.hashing import checksum
 DIGEST_BYTES = 16
 
 #: A kernel, or a plain function that numba compiles into one, as it does after `register_jitable`.
-_Callee: TypeAlias = Dispatcher | FunctionType
+type _Callee = Dispatcher | FunctionType
 
 # The versions of these packages are part of the key, so their functions need only a name.
 _VERSIONED_PACKAGES = {"numba", "numpy", *sys.stdlib_module_names}

@@ -13,26 +13,23 @@ CONTRIBUTING.md says how to debug a kernel.
 import os
 from collections.abc import Callable
 from types import FunctionType
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import numba
 
 from allocenv.jit.fallback import compile_plainly
 
-F = TypeVar("F", bound=Callable[..., Any])
-
-# The versions of numba with which `dispatcher.py` was tested. Others get `fallback.py`.
-OLDEST_TESTED_NUMBA = (0, 61)
+# The last version of numba with which `dispatcher.py` was tested. Later ones get `fallback.py`.
 NEWEST_TESTED_NUMBA = (0, 68)
 
 
-def kernel(function: F) -> F:
+def kernel[F: Callable[..., Any]](function: F) -> F:
     """Compile a kernel, cached on disk."""
     # Unless it is set, numba takes `forceinline` from whichever caller is compiled first.
     return _compiled(function, _nrt=False, error_model="numpy", forceinline=False)
 
 
-def inlined(function: F) -> F:
+def inlined[F: Callable[..., Any]](function: F) -> F:
     """Compile a helper that is always inlined into its callers.
 
     LLVM inlines small kernels by itself, and forcing it costs compile time. Use this only where it measurably helps.
@@ -40,7 +37,7 @@ def inlined(function: F) -> F:
     return _compiled(function, _nrt=False, error_model="numpy", forceinline=True)
 
 
-def separate(function: F) -> F:
+def separate[F: Callable[..., Any]](function: F) -> F:
     """Compile a large helper on its own, instead of once more within each kernel from which Python reaches it.
 
     That splits a long compilation into parts that several cores can share. The call is never inlined.
@@ -48,7 +45,7 @@ def separate(function: F) -> F:
     return _compiled(function, is_separate=True, _nrt=False, error_model="numpy", forceinline=False)
 
 
-def interpreted(function: F) -> F:
+def interpreted[F: Callable[..., Any]](function: F) -> F:
     """Return the kernel as a plain Python function, together with the helpers it calls.
 
     For a few calls from Python: nothing is compiled, and an array can take the place of a scalar on which no branch
@@ -78,12 +75,12 @@ def direct(function: Callable[..., Any], *arguments: Any) -> Callable[..., Any]:
     return entry
 
 
-def _compiled(function: F, is_separate: bool = False, **options: Any) -> F:
+def _compiled[F: Callable[..., Any]](function: F, is_separate: bool = False, **options: Any) -> F:
     if numba.config.DISABLE_JIT:
         cast(Any, function).py_func = function  # as on a dispatcher
         return function
 
-    is_tested = OLDEST_TESTED_NUMBA <= numba.version_info.short <= NEWEST_TESTED_NUMBA
+    is_tested = numba.version_info.short <= NEWEST_TESTED_NUMBA
     if not is_tested or os.environ.get("ALLOCENV_PLAIN_NUMBA") == "1":
         return cast(F, compile_plainly(function, options))
 

@@ -165,7 +165,7 @@ class InnerDispatcher(CPUDispatcher):  # type: ignore[misc]
     is_separate = False
 
     def __init__(self, py_func: Any, locals: Any = None, targetoptions: Any = None) -> None:
-        super().__init__(py_func, locals or {}, targetoptions or {})  # numba 0.61 takes no None
+        super().__init__(py_func, locals, targetoptions)
         self._cache = KernelCache(self)
         self._compiler._customize_flags = _Flags
         self._compiler.pipeline_class = _Compiler

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 from pkgutil import resolve_name
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from numba import types
 
@@ -20,7 +20,7 @@ from allocenv.jit.tuples import TupleAddress
 
 KERNEL_LIST_FILE = Path(__file__).with_name("kernel_list.json")
 
-ArgumentTypes: TypeAlias = tuple[types.Type, ...]
+type ArgumentTypes = tuple[types.Type, ...]
 
 
 class ListedKernel(NamedTuple):

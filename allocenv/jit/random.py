@@ -1,13 +1,11 @@
 """Random numbers inside kernels, from a generator whose whole state is an array."""
 
-from typing import TypeAlias
-
 import numpy as np
 from numpy.typing import NDArray
 
 from allocenv.jit.decorators import kernel
 
-KernelRng: TypeAlias = NDArray[np.uint64]  # [1]
+type KernelRng = NDArray[np.uint64]  # [1]
 
 GOLDEN_GAMMA = np.uint64(0x9E3779B97F4A7C15)  # 2**64 divided by the golden ratio: the step of SplitMix64
 XORSHIFT_MULTIPLIER = 2685821657736338717

@@ -9,7 +9,7 @@ This module uses numba's extension interface for types of its own. It changes no
 
 from collections.abc import Iterator
 from hashlib import blake2b
-from typing import Any, TypeVar
+from typing import Any
 
 from llvmlite import binding, ir
 from numba import types
@@ -25,14 +25,12 @@ from numba.extending import (
     unbox,
 )
 
-TupleClass = TypeVar("TupleClass", bound=type[tuple[Any, ...]])
-
 NAME_DIGEST_BYTES = 6
 _INDEX = ir.IntType(32)
 _PYTHON_OBJECT = ir.IntType(8).as_pointer()
 
 
-def by_address(tuple_class: TupleClass) -> TupleClass:
+def by_address[TupleClass: type[tuple[Any, ...]]](tuple_class: TupleClass) -> TupleClass:
     """Make kernels receive a NamedTuple as one pointer. Use it for every NamedTuple of arrays that kernels take.
 
     The pointer is valid until the call from Python returns, so compiled code must not store it. A tuple that a kernel

@@ -4,9 +4,9 @@ import errno
 import reprlib
 import sys
 import traceback
+from typing import Self
 
 import numpy as np
-from typing_extensions import Self
 
 MAX_VALUE_LENGTH = 80
 MAX_STATEMENT_LENGTH = 600

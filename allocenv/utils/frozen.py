@@ -2,16 +2,12 @@
 
 from collections.abc import Callable
 from functools import wraps
-from typing import Any, NoReturn, TypeVar, cast
+from typing import Any, NoReturn, cast
 
 import numpy as np
 
-KeyT = TypeVar("KeyT")
-ValueT = TypeVar("ValueT")
-FunctionT = TypeVar("FunctionT", bound=Callable[..., Any])
 
-
-class FrozenDict(dict[KeyT, ValueT]):
+class FrozenDict[KeyT, ValueT](dict[KeyT, ValueT]):
     """A dictionary that refuses changes. Unlike a `MappingProxyType`, it can be pickled and written as JSON."""
 
     def _refuse(self, *args: object, **kwargs: object) -> NoReturn:
@@ -23,7 +19,7 @@ class FrozenDict(dict[KeyT, ValueT]):
         return type(self), (dict(self),)
 
 
-def computed_once(function: FunctionT) -> FunctionT:
+def computed_once[FunctionT: Callable[..., Any]](function: FunctionT) -> FunctionT:
     """Store a function's results on its first argument, like `cached_property`, but by the further arguments.
 
     Everything that the function reads must be immutable. Callers share its result, so that must be immutable too; an

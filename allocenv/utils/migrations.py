@@ -6,14 +6,14 @@ Migrations are applied while reading, after any checksum has been verified. A us
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 from allocenv.utils.errors import InputError, UserError, one_line
 from allocenv.utils.files.checksums import CHECKSUM, verify_checksum
 from allocenv.utils.files.io import read_json_object
 
 #: Takes the entries of a file in one format, and returns them in the next. It may change its argument.
-Migration: TypeAlias = Callable[[dict[str, Any]], dict[str, Any]]
+type Migration = Callable[[dict[str, Any]], dict[str, Any]]
 
 
 class NewerFormatError(UserError):

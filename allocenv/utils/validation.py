@@ -1,13 +1,11 @@
 """Conversion of parsed JSON or TOML into typed objects, with errors that name the file, the field and the value."""
 
 import re
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
 from allocenv.utils.errors import FieldError, InputError
-
-T = TypeVar("T")
 
 _MESSAGE = re.compile(r"(?P<problem>.*?)(?: - at (?:`key` in )?`\$(?P<path>.*)`)?", re.DOTALL)
 _PATH_STEP = re.compile(r"\.(?P<key>[^.\[]+)|\[(?P<index>\d+)\]|\[\.\.\.\]")
@@ -23,7 +21,9 @@ _TYPES_IN_WORDS = {
 }
 
 
-def convert(data: Any, target: type[T], source: str, prefix: str = "", error_class: type[InputError] = InputError) -> T:
+def convert[T](
+    data: Any, target: type[T], source: str, prefix: str = "", error_class: type[InputError] = InputError
+) -> T:
     """Return the data as the target type, checked by msgspec. Unknown keys are left for the caller to check.
 
     Args:

@@ -7,7 +7,7 @@ as objects.
 
 from collections.abc import Mapping
 from functools import cache
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 
@@ -15,7 +15,7 @@ from allocenv.core import Array, BoolArray
 from allocenv.core.batch import Batch
 from allocenv.core.reporting.score import ObjectiveLabel
 
-Info: TypeAlias = dict[str, Any]
+type Info = dict[str, Any]
 
 
 def metric_infos(metrics: Mapping[str, float], label: ObjectiveLabel) -> Info:

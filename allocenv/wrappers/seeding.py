@@ -2,14 +2,14 @@
 
 import operator
 from collections.abc import Sequence
-from typing import SupportsIndex, TypeAlias, cast
+from typing import SupportsIndex, cast
 
 import numpy as np
 
 from allocenv.core import Array
 from allocenv.utils.errors import UserError
 
-Seeds: TypeAlias = int | Sequence[int | None] | Array | None
+type Seeds = int | Sequence[int | None] | Array | None
 
 
 def row_generators(seeds: Seeds, n_rows: int) -> list[np.random.Generator | None]:

@@ -3,8 +3,6 @@
 S is the number of slots, N of bins, V of variants, and P of features per placement.
 """
 
-from typing import TypeAlias
-
 import numpy as np
 from gymnasium import spaces
 
@@ -19,7 +17,7 @@ PLACEMENT = 1
 
 #: The slot that stops or waits (-1 for the last, at any size), and the probability that it must exceed to be taken.
 #: It is a plain tuple, so that a model that Stable-Baselines3 has stored needs no class of ours.
-StopRule: TypeAlias = tuple[int, float]
+type StopRule = tuple[int, float]
 NO_STOP_RULE: StopRule = (-1, 0.0)
 
 

@@ -179,8 +179,7 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
         return tuple(render_row(self.batch, row, self.render_mode) for row in range(self.num_envs))
 
     def close_extras(self, **kwargs: Any) -> None:
-        if hasattr(self, "batch"):  # Gymnasium 1.2 also closes environments whose constructor failed
-            self.batch.close()
+        self.batch.close()
 
     def _rows_to_reset(self, options: dict[str, Any]) -> list[int]:
         """Validate the options of `reset`, and return the rows that they select."""

@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -34,8 +34,6 @@ from allocenv.problems.vm.solvers.large.divide_and_conquer import Divided
 from allocenv.utils.display.plotting import to_png
 from allocenv.utils.files.io import write_atomically
 from benchmarks.pages.marks import STORED
-
-T = TypeVar("T")
 
 PICTURE = STORED / "large_clusters.png"
 SIZES = (1_000, 3_000, 10_000, 50_000)
@@ -237,7 +235,7 @@ class Measurement(NamedTuple):
 Measurements = Mapping[str, Mapping[int, Measurement]]  # by method and number of machines
 
 
-def in_new_process(function: Callable[..., T], *arguments: Any) -> T:
+def in_new_process[T](function: Callable[..., T], *arguments: Any) -> T:
     with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
         return pool.submit(function, *arguments).result()
 

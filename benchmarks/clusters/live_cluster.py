@@ -68,7 +68,7 @@ class LiveCluster:
         self.start = start
         self.cpu_rows = machines_of(start).cpu_rows
 
-        self.vms = dict(enumerate(map(Placement, start.shape_of, start.bin_of, start.variant_of)))
+        self.vms = dict(enumerate(map(Placement, start.shape_of, start.bin_of, start.variant_of, strict=True)))
         self.free = (start.capacity - start.used).T
         self.rejected: set[int] = set()
 

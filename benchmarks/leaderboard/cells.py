@@ -51,7 +51,7 @@ class Cell:
     depends_on: dict[str, str]  # all settings, so that a changed default is noticed, and a new option changes nothing
 
     @classmethod
-    def of_present(cls, algorithm: str, task: str, commit: str) -> "Cell":
+    def of_present(cls, algorithm: str, task: str, commit: str) -> Cell:
         """Return the cell of runs that this code has just carried out on this machine."""
         return cls(algorithm, task, commit, machine(), dependencies(algorithm, TASKS_BY_NAME[task]))
 
@@ -75,7 +75,7 @@ class Board:
     records: list[Record]
 
     @classmethod
-    def read(cls) -> "Board":
+    def read(cls) -> Board:
         document = read_json_object(LEADERBOARD_FILE)
         cells = convert(document["cells"], list[Cell], str(LEADERBOARD_FILE))
         return cls(document["version"], cells, published_records())
@@ -100,7 +100,7 @@ class Board:
         reasons |= {(cell.algorithm, cell.task): cell.changes for cell in self.cells}
         return {key: changes for key, changes in reasons.items() if changes}
 
-    def with_runs(self, records: Sequence[Record], commit: str) -> "Board":
+    def with_runs(self, records: Sequence[Record], commit: str) -> Board:
         """Return the board with these new runs of one cell, in place of its earlier ones."""
         new_cell = Cell.of_present(records[0].algorithm, records[0].task, commit)
 
@@ -108,7 +108,7 @@ class Board:
         kept_records = [record for record in self.records if not new_cell.holds(record)]
         return Board(self.version, [*cells, new_cell], [*kept_records, *records])
 
-    def refreshed(self) -> "Board":
+    def refreshed(self) -> Board:
         """Return the board with the stale runs marked, and without those of other tasks."""
         cells = []
         records = []

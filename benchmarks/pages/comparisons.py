@@ -126,7 +126,7 @@ def by_own_columns(evaluation: str, methods: Sequence[str]) -> str:
     rows = []
     for summary in summarize(results):
         if summary.method in methods:
-            cells = map(_metric_text, results.columns, summary.metrics)
+            cells = map(_metric_text, results.columns, summary.metrics, strict=True)
             rows.append([summary.method, *cells])
 
     headers = ["method", *(column.header for column in results.columns)]

@@ -39,7 +39,9 @@ def makespans(weights: Array, times: Array, mean_work: Array) -> Array:
         fastest = np.where(is_able, durations, unit).min(axis=2, keepdims=True)
         delay = starts - starts.min(axis=(1, 2), keepdims=True)
         terms = (is_able.mean(axis=2, keepdims=True), (durations - fastest) / unit, durations / unit, delay / unit)
-        scores = work / work.max(axis=1, keepdims=True).clip(min=1e-9) - sum(map(np.multiply, weights, terms))
+        scores = work / work.max(axis=1, keepdims=True).clip(min=1e-9) - sum(
+            map(np.multiply, weights, terms, strict=True)
+        )
 
         is_legal = is_able & (starts < (starts + durations).min(axis=(1, 2), keepdims=True))
         jobs, machines = np.divmod(np.where(is_legal, scores, -np.inf).reshape(n_shops, -1).argmax(axis=1), n_machines)

@@ -171,9 +171,7 @@ def test_a_change_that_the_graph_network_cannot_follow_is_refused(overrides, mes
 @pytest.mark.parametrize(
     ("command", "message"),
     [
-        ("train vm --set objective=empty", "no graph for the objective empty. Train vm/vmr2l"),
-        ("train vm --set objective=pending", "no graph for the objective pending. Train vm/vmr2l"),
-        ("train vm --set objective=fill", "vm/vmr2l"),
+        ("train vm --set objective=empty --set agent_params.network=graph", "no graph for the objective empty"),
         (
             "train vm --set agent_params.optimizer=adam --set agent_params.optimizer_kwargs.renew_every=3",
             "or {} for none",

@@ -179,4 +179,4 @@ def test_a_run_does_not_depend_on_modules_that_its_agent_does_not_import(edit_al
 
     edit_allocenv("preassign")
 
-    assert list(map(changed_parts, recorded, map(code_of, configs))) == [[], ["allocenv.agents"]]
+    assert list(map(changed_parts, recorded, map(code_of, configs), strict=True)) == [[], ["allocenv.agents"]]

@@ -304,7 +304,9 @@ def test_a_resampled_future_differs_but_starts_the_same(name):
     variant = problem.resample_future(instance, np.random.default_rng(0))
 
     assert fingerprint(variant) != fingerprint(instance)
-    assert all(map(np.array_equal, first_observation(problem, variant), first_observation(problem, instance)))
+    assert all(
+        map(np.array_equal, first_observation(problem, variant), first_observation(problem, instance), strict=True)
+    )
 
 
 def test_an_honest_rule_passes_on_instances_of_different_sizes():

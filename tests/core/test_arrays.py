@@ -4,7 +4,6 @@ from typing import Annotated, Any, NamedTuple, TypeVar
 
 import numpy as np
 import pytest
-from typing_extensions import TypeAliasType
 
 from allocenv.core import Array, BoolArray, IntArray
 from allocenv.core.arrays import allocate_arrays, copy_padded
@@ -31,12 +30,12 @@ def test_arrays_have_the_sizes_and_types_of_their_fields():
     assert not any(array.any() for array in arrays[1:])
 
 
-@pytest.mark.parametrize("is_alias", [False, True], ids=["NumPy 2.4", "NumPy 2.5"])
+@pytest.mark.parametrize("is_alias", [False, True], ids=["ndarray", "NDArray"])
 def test_types_are_read_from_either_definition_of_ndarray(is_alias):
     Scalar = TypeVar("Scalar")
     NDArray = np.ndarray[Any, np.dtype[Scalar]]
     if is_alias:
-        NDArray = TypeAliasType("NDArray", NDArray, type_params=(Scalar,))
+        type NDArray[Scalar] = NDArray
 
     class Pair(NamedTuple):
         counts: Annotated[NDArray[np.int32], "B"]

@@ -5,12 +5,12 @@ import json
 import os
 import pickle
 import struct
+from compression import zstd
 
 import pytest
 
 from allocenv.datasets.converters import budget, common, google, storage, task, voting
 from allocenv.datasets.converters.safe_pickle import load_pickle
-from allocenv.utils.files.compressed import zstd
 
 
 def only_text(contents):
@@ -49,7 +49,7 @@ def test_in_disksim_traces_1_is_a_read():
 
 
 def test_an_arc_trace_keeps_only_the_start_and_the_length():
-    packed = zstd().compress(b"5 2 0 0\n9 1 0 1\n")
+    packed = zstd.compress(b"5 2 0 0\n9 1 0 1\n")
 
     assert only_text(storage.arc_trace({"x": packed})) == "start_block,num_blocks\n5,2\n9,1\n"
 

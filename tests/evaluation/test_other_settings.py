@@ -66,7 +66,10 @@ def test_there_is_no_score_where_the_naive_baseline_wins():
 
 
 def test_emptying_machines_has_a_heuristic_to_compare_with():
-    assert scale_methods(allocenv.make_problem("vm", objective="empty")) == ("random", ["greedy", "fewest_first"])
+    assert scale_methods(allocenv.make_problem("vm", objective="empty")) == (
+        "random",
+        ["greedy", "fewest_first", "shortest_drain"],
+    )
 
 
 # Cautions

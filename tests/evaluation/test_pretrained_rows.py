@@ -26,7 +26,8 @@ MAX_LOSS = 10.0  # in percent
     ("name", "params", "agent", "holds"),
     [
         ("vm", {"n_pms": 6, "objective": "cpu:8"}, "two_stage", True),
-        ("vm", {"n_pms": 6, "objective": "empty"}, "vmr2l", False),
+        ("vm", {"n_pms": 6, "objective": "empty"}, "general", True),
+        ("vm", {"n_pms": 6, "objective": "cpu:16+empty"}, "vmr2l", False),
         ("storage", {"accounting": "background"}, "two_stage", True),
         ("storage", {"accounting": "free_evictions"}, "two_stage", False),
         ("storage", {"loop": "open"}, "two_stage", False),
@@ -109,8 +110,12 @@ def test_a_run_starts_from_an_unsuited_agent_only_if_you_name_it_and_then_says_s
 @pytest.mark.parametrize("name", model_cards())
 def test_each_agent_suits_the_problem_that_it_is_offered_for(name):
     card = model_cards()[name]
+    objective = {key: value for key, value in card["config"]["params"].items() if key == "objective"}
 
-    assert suitability(name, allocenv.make_problem(card["problem"], **card["offer"]["params"])) == (True, "")
+    assert suitability(name, allocenv.make_problem(card["problem"], **objective, **card["offer"]["params"])) == (
+        True,
+        "",
+    )
 
 
 @pytest.mark.parametrize("name", GRIDS)

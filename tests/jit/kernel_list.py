@@ -48,7 +48,7 @@ class Call(NamedTuple):
     argument_types: ArgumentTypes
 
     @classmethod
-    def of(cls, dispatcher: InnerDispatcher, argument_types: ArgumentTypes) -> "Call":
+    def of(cls, dispatcher: InnerDispatcher, argument_types: ArgumentTypes) -> Call:
         return cls(listed_name(dispatcher.py_func), not isinstance(dispatcher, KernelDispatcher), argument_types)
 
 

@@ -186,7 +186,7 @@ def test_a_separate_kernel_is_not_compiled_again_in_its_callers(monkeypatch, tmp
 
 
 def test_an_untested_version_of_numba_gets_the_fallback(monkeypatch, tmp_path):
-    monkeypatch.setattr(decorators, "OLDEST_TESTED_NUMBA", (99, 0))
+    monkeypatch.setattr(decorators, "NEWEST_TESTED_NUMBA", (0, 0))
     monkeypatch.setenv("NUMBA_CACHE_DIR", str(tmp_path))
 
     @kernel

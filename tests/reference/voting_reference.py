@@ -74,7 +74,9 @@ class Episode:
         self.price = price
 
         *columns, n_samples = (array.tolist() for array in instance.samples)
-        self.undrawn = [list(map(Sample, *rows))[:count] for *rows, count in zip(*columns, n_samples, strict=True)]
+        self.undrawn = [
+            list(map(Sample, *rows, strict=True))[:count] for *rows, count in zip(*columns, n_samples, strict=True)
+        ]
         self.drawn: list[list[Sample]] = [[] for _ in self.undrawn]
         self.spent = 0
         self.stopped = False

@@ -8,7 +8,6 @@ import errno
 import io
 import math
 import os
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -45,7 +44,7 @@ class _File:
     def __getattr__(self, name: str):
         return getattr(self._file, name)
 
-    def __enter__(self) -> "_File":
+    def __enter__(self) -> _File:
         return self
 
     def __exit__(self, *exception: object) -> None:
@@ -95,7 +94,4 @@ def disk(folder: Path, full_at: float = math.inf) -> Iterator[Disk]:
         patch.setattr(os, "mkdir", mkdir)
         patch.setattr(os, "replace", replace)
         patch.setattr(os, "rename", replace)
-        if sys.version_info < (3, 11):  # its pathlib keeps references to the original functions
-            for name, function in {"open": open_file, "mkdir": mkdir, "replace": replace, "rename": replace}.items():
-                patch.setattr(Path._accessor, name, function)
         yield watched

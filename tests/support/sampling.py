@@ -62,7 +62,7 @@ class Sampler:
         """Ignore the test's name, so that the tests of a module choose alike and can share its costly fixtures."""
         return hashlib.sha256(f"{self._seed} {item.path.name} {item.callspec.id}".encode()).digest()
 
-    def pytest_terminal_summary(self, terminalreporter: "pytest.TerminalReporter") -> None:
+    def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
         terminalreporter.line(f"Each slow test ran with one parameter set, chosen by the seed {self._seed}.")
 
         failures = [*terminalreporter.getreports("failed"), *terminalreporter.getreports("error")]

@@ -62,7 +62,7 @@ def _fail_if_asked() -> None:
     try:
         request = Path(os.environ["FAULT_FILE"])
         fault = request.rename(request.with_name("taken")).read_text()
-    except (KeyError, FileNotFoundError):
+    except KeyError, FileNotFoundError:
         return
 
     if fault == "die":

@@ -76,7 +76,7 @@ class Recorder:
         if report.when == "teardown":
             self._times[report.nodeid] = Times(*report.times)
 
-    def pytest_terminal_summary(self, terminalreporter: "pytest.TerminalReporter") -> None:
+    def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
         ranking = sorted(self._times.items(), key=lambda entry: -entry[1].cpu)
 
         self._path.parent.mkdir(parents=True, exist_ok=True)

@@ -1,6 +1,6 @@
 """Train the default agent of every problem briefly, and evaluate it beside random actions, in a temporary folder.
 
-`.ci/installed` runs this with the installed wheel and the newest packages, and `make lowest` with the oldest.
+`.ci/installed` runs this with the installed wheel and the newest packages.
 """
 
 from tempfile import TemporaryDirectory

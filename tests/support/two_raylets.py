@@ -41,6 +41,6 @@ def workers_of(cluster, title):
             parent = int(re.search(r"PPid:\s+(\d+)", (process / "status").read_text())[1])
             if parent in raylets and re.match(rf"ray::\S*{title}", (process / "cmdline").read_text()):
                 workers.append(int(process.name))
-        except (OSError, TypeError):
+        except OSError, TypeError:
             continue  # the process has ended
     return workers

@@ -2,13 +2,11 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
-T = TypeVar("T")
 HUNG = 600.0  # the seconds after which a test is assumed to hang
 
 
-def wait_until(condition: Callable[[], T]) -> T:
+def wait_until[T](condition: Callable[[], T]) -> T:
     """Return the first true value of `condition()`. Raises TimeoutError if there is none within `HUNG` seconds."""
     deadline = time.monotonic() + HUNG
     while time.monotonic() < deadline:

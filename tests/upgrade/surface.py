@@ -65,7 +65,7 @@ def python_facts(name):
         owner = resolve_name(parent)
         is_field = any(member in inspect.get_annotations(base) for base in getattr(owner, "__mro__", ()))
         value = getattr(owner, member, None) if is_field else getattr(owner, member)
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         return
     yield f"python {name}"
 

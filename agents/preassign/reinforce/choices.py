@@ -46,7 +46,7 @@ class ChoiceLog(NamedTuple):
     counts: LongArray  # [3]  the entries in use: options, queries and choices
 
     @staticmethod
-    def allocate(rounds: Dispatches, n_options: int, n_rounds: int) -> "ChoiceLog":
+    def allocate(rounds: Dispatches, n_options: int, n_rounds: int) -> ChoiceLog:
         """Return an empty log with room for this many options, and for the queries and choices of this many rounds."""
         _, n_entities, n_tasks = rounds.fits.shape
         n_features = rounds.tasks.shape[2]

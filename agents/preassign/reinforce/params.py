@@ -1,7 +1,7 @@
 """The settings of `preassign`. This module does not import torch."""
 
 from dataclasses import dataclass
-from typing import Annotated, TypeAlias
+from typing import Annotated
 
 from msgspec import Meta
 
@@ -9,7 +9,7 @@ from allocenv.agents.config.bounds import Coefficient, Size, Threshold
 from allocenv.agents.registry import AgentSettings
 
 #: A number of attempts that are each other's baseline.
-GroupSize: TypeAlias = Annotated[int, Meta(ge=2, le=10_000)]
+GroupSize = Annotated[int, Meta(ge=2, le=10_000)]
 
 
 @dataclass(frozen=True)

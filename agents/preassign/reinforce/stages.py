@@ -84,8 +84,8 @@ def _total_abilities(rounds: Dispatches, is_counted: BoolArray) -> FloatArray:
 
 def _allocate_log(rounds: Dispatches, max_options: LongArray, for_learning: bool) -> ChoiceLog:
     if for_learning:
-        return ChoiceLog.allocate(rounds, max_options.sum(), len(max_options))
-    return ChoiceLog.allocate(rounds, max_options.max(), 1)
+        return ChoiceLog.allocate(rounds, int(max_options.sum()), len(max_options))
+    return ChoiceLog.allocate(rounds, int(max_options.max()), 1)
 
 
 @kernel

@@ -175,7 +175,7 @@ class GraphBuffer(DictRolloutBuffer):
         mean_squares = [np.square(errors).sum(axis=1).mean(), np.square(errors.sum(axis=1)).mean()]
         self._error_scales = np.full((*self.returns.shape, 2), np.maximum(mean_squares, MIN_ERROR_SCALE), np.float32)
 
-    def get(self, batch_size: int | None = None) -> Generator[DictRolloutBufferSamples, None, None]:  # type: ignore[override]
+    def get(self, batch_size: int | None = None) -> Generator[DictRolloutBufferSamples]:  # type: ignore[override]
         played = np.flatnonzero(self.is_played)
         order = played[torch.randperm(len(played)).numpy()]
         n_minibatches = math.ceil(len(order) / batch_size) if batch_size else 1

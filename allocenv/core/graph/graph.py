@@ -14,7 +14,7 @@ A `Graph` holds B episodes. Each of its tables lists their entries one episode a
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from operator import attrgetter
-from typing import Any, Literal, NamedTuple, TypeAlias
+from typing import Any, Literal, NamedTuple
 
 import numpy as np
 from numpy.typing import ArrayLike
@@ -145,8 +145,8 @@ class Exclusions(NamedTuple):
     options: IntArray  # [n]
 
 
-Table: TypeAlias = Nodes | Edges | Picks | Options | Exclusions
-_Getter: TypeAlias = Callable[["Graph"], Table]
+Table = Nodes | Edges | Picks | Options | Exclusions
+type _Getter = Callable[[Graph], Table]
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -181,7 +181,7 @@ class Graph:
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Graph) or self.schema != other.schema:
             return False
-        return all(map(np.array_equal, self._arrays(), other._arrays()))
+        return all(map(np.array_equal, self._arrays(), other._arrays(), strict=False))
 
     @property
     def n_rows(self) -> int:
@@ -219,7 +219,7 @@ class Graph:
         is_legal[self.exclusions.options[exclusions] - exclusion_offsets] = False
         return picks.repeat(counts)[is_legal], options[is_legal]
 
-    def in_units_of(self, reward_scale: float) -> "Graph":
+    def in_units_of(self, reward_scale: float) -> Graph:
         """Return the graph with its bounds and stakes divided by a number, as an agent's rewards are."""
         if reward_scale == 1:
             return self
@@ -227,7 +227,7 @@ class Graph:
         nodes = {name: table._replace(stakes=table.stakes / reward_scale) for name, table in self.nodes.items()}
         return replace(self, return_bounds=self.return_bounds / reward_scale, nodes=nodes)
 
-    def take(self, rows: ArrayLike) -> "Graph":
+    def take(self, rows: ArrayLike) -> Graph:
         """Return a copy of some episodes.
 
         Args:
@@ -253,7 +253,7 @@ class Graph:
         return _assemble(self.schema, self.context[indices], self.return_bounds[indices], take_table)
 
     @staticmethod
-    def concatenate(graphs: Sequence["Graph"]) -> "Graph":
+    def concatenate(graphs: Sequence[Graph]) -> Graph:
         """Return one graph that holds the episodes of several.
 
         Args:

@@ -9,6 +9,8 @@ from typing import Any, get_args, get_type_hints
 
 import numpy as np
 
+from allocenv.utils.code.type_hints import alternatives
+
 TYPE = "$type"
 
 
@@ -53,11 +55,11 @@ def record_classes(annotation: Any) -> dict[str, type]:
     classes = {}
     pending = [annotation]
     while pending:
-        current = pending.pop()
-        pending += get_args(current)
-        if _field_names(current) and current.__name__ not in classes:
-            classes[current.__name__] = current
-            pending += get_type_hints(current).values()
+        for current in alternatives(pending.pop()):
+            pending += get_args(current)
+            if _field_names(current) and current.__name__ not in classes:
+                classes[current.__name__] = current
+                pending += get_type_hints(current).values()
     return classes
 
 

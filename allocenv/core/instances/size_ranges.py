@@ -1,13 +1,11 @@
 """Sizes of generated instances, given as a number or as a range to sample from."""
 
-from typing import TypeAlias
-
 import numpy as np
 
 from allocenv.utils.errors import UserError
 
-Range: TypeAlias = tuple[int, int]  # inclusive
-Size: TypeAlias = int | tuple[int, ...]  # as a user gives it: a number, or (low, high)
+Range = tuple[int, int]  # inclusive
+Size = int | tuple[int, ...]  # as a user gives it: a number, or (low, high)
 
 
 def as_range(name: str, size: Size) -> Range:

@@ -9,7 +9,7 @@ import math
 from collections.abc import Callable, Mapping
 from functools import wraps
 from inspect import getattr_static
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 
@@ -28,7 +28,7 @@ FEATURE_HOOKS = {
 }
 NO_FEATURES = FeatureNames(slots=(), bins=(), context=(), placements=())
 
-_Method: TypeAlias = Callable[..., None]
+type _Method = Callable[..., None]
 
 
 def apply_reward_hook(problem_class: Any) -> None:

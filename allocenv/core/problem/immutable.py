@@ -1,9 +1,7 @@
 """A base class that makes frozen dataclasses cheap to copy and to pickle."""
 
 from dataclasses import fields
-from typing import Any
-
-from typing_extensions import Self
+from typing import Any, Self
 
 
 class Immutable:

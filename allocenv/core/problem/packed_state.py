@@ -11,7 +11,7 @@ from dataclasses import fields, is_dataclass
 from functools import lru_cache
 from itertools import combinations
 from operator import attrgetter
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 
@@ -19,7 +19,7 @@ from allocenv.core.types import Array
 from allocenv.utils.errors import UserError
 
 #: A value's form, dtype and shape. The forms are letters, so that a change of form needs no more room.
-_Layout: TypeAlias = tuple[tuple[str, np.dtype[Any], tuple[int, ...]], ...]
+type _Layout = tuple[tuple[str, np.dtype[Any], tuple[int, ...]], ...]
 
 _PYTHON = "p"
 _SCALAR = "s"  # a scalar of NumPy

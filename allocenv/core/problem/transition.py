@@ -33,7 +33,7 @@ class EpisodeState(Mapping[str, Array]):
 
         try:
             view: Array = reduce(getattr, path, self._state)[self._row, ...]
-        except (AttributeError, TypeError):
+        except AttributeError, TypeError:
             raise KeyError(f"The state has no array `{name}`{did_you_mean(name, self)}.") from None
 
         view.flags.writeable = False

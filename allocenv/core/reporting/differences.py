@@ -30,7 +30,7 @@ class WorstInstance(NamedTuple):
     baseline_cost: float
 
     @classmethod
-    def among(cls, labels: Sequence[str], costs: Array, baseline_costs: Array) -> "WorstInstance | None":
+    def among(cls, labels: Sequence[str], costs: Array, baseline_costs: Array) -> WorstInstance | None:
         """Return the instance with the largest relative loss; None unless that is far behind."""
         losses = costs - baseline_costs
         sizes = np.maximum(np.abs(baseline_costs), np.abs(baseline_costs).mean())  # near zero, any loss would be huge

@@ -50,7 +50,7 @@ class Row:
             return None
         return np.frombuffer(zlib.decompress(base64.b64decode(self.packed_plan)), "<i4").reshape(-1, 2).copy()
 
-    def converted(self, label: ObjectiveLabel) -> "Row":
+    def converted(self, label: ObjectiveLabel) -> Row:
         """Return the row with its objectives changed from costs to their natural sign, or back."""
         return replace(
             self,

@@ -6,7 +6,7 @@ comes back: in `info`, in tables and in result files.
 """
 
 from collections.abc import Collection, Mapping
-from typing import Any, Literal, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Literal, NamedTuple
 
 import numpy as np
 
@@ -15,8 +15,7 @@ from allocenv.core.reporting.decimals import decimals_to_show
 from allocenv.core.reporting.statistics import Interval, Values, difference_interval
 from allocenv.core.types import Array
 
-Verdict: TypeAlias = Literal["better", "worse", "undecided"]
-CostT = TypeVar("CostT", float, Array)
+Verdict = Literal["better", "worse", "undecided"]
 
 MAX_SCORE_DECIMALS = 4
 LOWEST_DRAWN_SCORE = -1.0  # an untrained agent can score -90, which would squeeze the range from 0 to 1 into a line
@@ -29,7 +28,7 @@ class ObjectiveLabel(NamedTuple):
     higher_is_better: bool = False
 
     @classmethod
-    def of(cls, problem: Problem) -> "ObjectiveLabel":
+    def of(cls, problem: Problem) -> ObjectiveLabel:
         """Return the label of a problem's objective."""
         return cls(problem.maximises or problem.minimises, higher_is_better=bool(problem.maximises))
 
@@ -46,7 +45,7 @@ class ObjectiveLabel(NamedTuple):
         """The arrow that points towards better values."""
         return "↑" if self.higher_is_better else "↓"
 
-    def natural(self, cost: CostT) -> CostT:
+    def natural[CostT: (float, Array)](self, cost: CostT) -> CostT:
         """Return a cost, or a difference of costs, in the objective's natural sign. A second call converts it back."""
         return 0.0 - cost if self.higher_is_better else cost  # `-cost` would print zero as -0
 
@@ -66,7 +65,7 @@ class Scale(NamedTuple):
     rule: float
 
     @classmethod
-    def between(cls, naive_costs: Values, rule_costs: Values) -> "Scale | None":
+    def between(cls, naive_costs: Values, rule_costs: Values) -> Scale | None:
         """Return the scale of these instances, or None unless they show that the rule is better than the naive method.
 
         Args:

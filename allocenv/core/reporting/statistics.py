@@ -3,13 +3,13 @@
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import numpy as np
 
 from allocenv.core.types import Array
 
-Values: TypeAlias = Sequence[float] | Array
+type Values = Sequence[float] | Array
 
 TAIL = 0.025  # the probability beyond each end of a 95% interval
 TIE_TOLERANCE = 1e-12  # a smaller difference is rounding noise
@@ -31,7 +31,7 @@ class Interval(NamedTuple):
         """Half the width of the interval."""
         return (self.high - self.low) / 2
 
-    def widened(self, half_width: float) -> "Interval":
+    def widened(self, half_width: float) -> Interval:
         """Return the interval with an independent uncertainty added in quadrature."""
         if half_width == 0:
             return self
@@ -105,7 +105,7 @@ class Tally(NamedTuple):
     losses: int
 
     @classmethod
-    def of(cls, differences: Values) -> "Tally":
+    def of(cls, differences: Values) -> Tally:
         """Count paired differences of costs, of which the negative ones are wins."""
         sample = np.asarray(differences, np.float64)
         wins = int(np.sum(sample < -TIE_TOLERANCE))

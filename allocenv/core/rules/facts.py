@@ -36,7 +36,7 @@ class Facts:
 
         return "\n".join(f"{name}: {describe(value)}" for name, value in self._values.items())
 
-    def imagine(self, **changes: Any) -> "Facts":
+    def imagine(self, **changes: Any) -> Facts:
         """Return the facts of a state that differs in these values. Both record their reads in the same set."""
         imagined = Facts({**self._values, **changes})
         imagined.names_read = self.names_read

@@ -127,7 +127,7 @@ class ProblemWithRules(Problem[StateT, InstanceT]):
     # Defining a subclass
 
     @classmethod
-    def rule_base(cls) -> type["ProblemWithRules[Any, Any]"]:
+    def rule_base(cls) -> type[ProblemWithRules[Any, Any]]:
         """Return the class that has the built-in rules."""
         return next(base for base in cls.__mro__ if "rule_support" in vars(base))
 

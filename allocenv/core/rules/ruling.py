@@ -112,7 +112,7 @@ class Ruling:
                 raise self._error("own_metrics", "one number for each name", f"{found} as {name!r}")
         return {name: float(value) for name, value in metrics.items()}
 
-    def with_own_data(self, instance: Instance) -> "Ruling":
+    def with_own_data(self, instance: Instance) -> Ruling:
         """Return the ruling of an episode's first state, with the user's data for its instance."""
         seed = int(fingerprint(self.problem.rule_support.identity(instance)), 16)
         own_data = self.problem.own_data(self.facts, np.random.default_rng(seed))

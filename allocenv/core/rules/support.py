@@ -6,7 +6,7 @@ have no padding and no variants. Shapes: I items, N places, K kinds of items, S 
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
-from typing import Any, ClassVar, NamedTuple, TypeAlias
+from typing import Any, ClassVar, NamedTuple
 
 import numpy as np
 
@@ -14,7 +14,7 @@ from allocenv.core.rules.facts import Facts
 from allocenv.core.types import Array, BoolArray, Instance, State
 
 #: What an episode keeps beside the simulator's state, by name: the names of its items, and the user's own data.
-EpisodeData: TypeAlias = Mapping[str, Array]
+type EpisodeData = Mapping[str, Array]
 
 
 class Gains(NamedTuple):

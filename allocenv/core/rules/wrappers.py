@@ -6,7 +6,7 @@ module. The wrappers of that module lie outside these, and therefore see the cha
 
 from collections.abc import Callable
 from functools import wraps
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 
@@ -19,7 +19,7 @@ BUILT_IN_OBJECTIVE = "built_in_objective"  # the metric that it becomes under an
 #: The methods that the rules do not change, and that may hand the whole state to a kernel.
 _UNCHANGED_METHODS = ("placement_features", "check", "render_text", "render_figure")
 
-_Method: TypeAlias = Callable[..., Any]
+type _Method = Callable[..., Any]
 
 
 def wrap_members(cls: Any) -> None:

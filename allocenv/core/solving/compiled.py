@@ -7,13 +7,13 @@ Shapes: S slots, L placements, P features of a placement.
 """
 
 from collections.abc import Callable
-from typing import NamedTuple, Protocol, TypeAlias, runtime_checkable
+from typing import NamedTuple, Protocol, runtime_checkable
 
 from allocenv.core.observation import Observation, Sizes
 from allocenv.core.types import BoolArray, FloatArray
 
 #: Returns the most likely slot, and its most likely placement, for what a `LiveObservation` holds at the time.
-Chooser: TypeAlias = Callable[[], tuple[int, int]]
+type Chooser = Callable[[], tuple[int, int]]
 
 
 class LiveObservation(NamedTuple):

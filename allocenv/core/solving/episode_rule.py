@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 
@@ -15,7 +15,7 @@ from allocenv.core.types import Array, IntArray
 from allocenv.utils.errors import UserError
 
 #: Given a state and its view, returns either (item, place), or scores [I, P] of which the highest legal one is taken.
-EpisodeRule: TypeAlias = Callable[[Any, View], Array | tuple[int, int]]
+type EpisodeRule = Callable[[Any, View], Array | tuple[int, int]]
 
 
 @dataclass(frozen=True)

@@ -44,7 +44,7 @@ class LinearRule(NamedTuple):
         ]
         return np.column_stack([slots, placements]).astype(np.int32)
 
-    def compiled_network(self, sizes: Sizes) -> "LinearRule":
+    def compiled_network(self, sizes: Sizes) -> LinearRule:
         """Return the rule itself, which needs no `Batch` to act; see `compiled.py`."""
         return self
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cache, partial
-from typing import Any, Literal, NamedTuple, Protocol, TypeAlias, runtime_checkable
+from typing import Any, Literal, NamedTuple, Protocol, runtime_checkable
 
 import numpy as np
 
@@ -29,7 +29,7 @@ MAX_GRAPH_SLOTS = 8_000
 MAX_IDLE_SHARE = 0.15  # a batch drops its ended episodes once they are this share of its rows
 
 #: Called with the number of episodes in a batch, the steps that they have taken, and about how many they will take.
-StepListener: TypeAlias = Callable[[int, int, int], None]
+type StepListener = Callable[[int, int, int], None]
 _step_listener: ContextVar[StepListener | None] = ContextVar("step_listener", default=None)
 
 
@@ -44,7 +44,7 @@ class Policy(Protocol):
 
 
 #: Given the problem and a random generator, it returns a policy that has no memory of earlier episodes.
-MakePolicy: TypeAlias = Callable[[Any, np.random.Generator], Policy]
+type MakePolicy = Callable[[Any, np.random.Generator], Policy]
 
 
 class SimulatedPolicy(ABC):

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol
 
 import numpy as np
 
@@ -134,7 +134,7 @@ class Solver(Protocol):
 
 
 #: A solver that plays many instances of a problem side by side.
-BatchSolver: TypeAlias = Callable[[Any, Sequence[Instance]], Sequence[Solution]]
+type BatchSolver = Callable[[Any, Sequence[Instance]], Sequence[Solution]]
 
 
 class SolverSpec(NamedTuple):

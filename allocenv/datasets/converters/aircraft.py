@@ -13,7 +13,7 @@ _CERTIFICATE = re.compile(r"B\d")
 def projects(originals: Originals) -> list[bytes]:
     """Return the projects by name. The originals come in pairs: a solution with all constraints, and a relaxed one."""
     solutions = [json.loads(content) for content in originals.values()]
-    records = sorted(map(_project, solutions[::2], solutions[1::2]), key=lambda record: record["name"])
+    records = sorted(map(_project, solutions[::2], solutions[1::2], strict=False), key=lambda record: record["name"])
     return [json.dumps(records, separators=(",", ":")).encode()]
 
 

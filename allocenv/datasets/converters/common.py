@@ -2,10 +2,9 @@
 
 import json
 from collections.abc import Callable, Iterable, Mapping
-from typing import TypeAlias
 
-Originals: TypeAlias = Mapping[str, bytes]  # path in the repository -> content
-Converter: TypeAlias = Callable[[Originals], list[bytes]]
+type Originals = Mapping[str, bytes]  # path in the repository -> content
+type Converter = Callable[[Originals], list[bytes]]
 
 
 def copy(originals: Originals) -> list[bytes]:

@@ -12,11 +12,11 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from typing import Any, TypeAlias
+from typing import Any
 
 from allocenv.datasets.converters.common import Originals
 
-Response: TypeAlias = Mapping[str, str]  # a row of the export: one unit that was sent to a call
+type Response = Mapping[str, str]  # a row of the export: one unit that was sent to a call
 
 DAYS = tuple(f"2020-04-{day:02}" for day in range(2, 14))
 

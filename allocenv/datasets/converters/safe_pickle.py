@@ -3,11 +3,11 @@
 import io
 import pickle
 from collections.abc import Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 
-AllowedGlobals: TypeAlias = Mapping[tuple[str, str], object]  # (module, name) in the pickle -> what to use for it
+type AllowedGlobals = Mapping[tuple[str, str], object]  # (module, name) in the pickle -> what to use for it
 
 
 class Placeholder:

@@ -3,9 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Any
-
-from typing_extensions import Self
+from typing import Any, Self
 
 from allocenv.agents.data.exposure import Exposure
 from allocenv.agents.files.runs import CheckpointInfo

@@ -25,7 +25,7 @@ class Series(NamedTuple):
     evaluations: dict[str, ResultData]  # by the value, in order
 
     @classmethod
-    def of(cls, evaluations: Sequence[ResultData], parameter: str) -> "Series":
+    def of(cls, evaluations: Sequence[ResultData], parameter: str) -> Series:
         """Join evaluations. Raises UserError unless they have one objective, and a value of the parameter each."""
         if len(kinds := dict.fromkeys(f"{each.problem} ({each.objective})" for each in evaluations)) > 1:
             raise ArgumentError(

@@ -31,7 +31,7 @@ class TrainResult:
     evaluations: Mapping[str, Results] = field(default_factory=dict, compare=False)  # they hold measured times
 
     @property
-    def problems(self) -> dict[str, "TrainResult"]:
+    def problems(self) -> dict[str, TrainResult]:
         """The result of each problem, by a name such as `vm` or `vm-n_pms=20`."""
         results = {}
         for name in dict.fromkeys(run.problem for run in self.runs):

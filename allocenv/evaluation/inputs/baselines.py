@@ -3,7 +3,6 @@
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TypeAlias
 
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config import format_assignments
@@ -31,7 +30,7 @@ PUBLISHED_PREFIX = "published_"  # of the rows with results from the literature
 
 KIND_BY_ROLE = {"anytime": kinds.SEARCH, "external": kinds.SEARCH, "exact": kinds.EXACT}
 
-PublishedObjectives: TypeAlias = Callable[[Instance], Mapping[str, float]]
+type PublishedObjectives = Callable[[Instance], Mapping[str, float]]
 
 
 def available_baselines(problem: Problem, instances: Sequence[Instance]) -> dict[str, SolverSpec]:

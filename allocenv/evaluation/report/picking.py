@@ -2,7 +2,6 @@
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from allocenv.evaluation.analysis.result_data import PICTURED, SHOWN
 from allocenv.evaluation.analysis.summary import REFERENCE_ROLES, choose_reference, find_reference
@@ -11,8 +10,6 @@ from allocenv.evaluation.results import Results
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import ArgumentError
 from allocenv.utils.notes import Note, Weight
-
-T = TypeVar("T")
 
 
 def parse_picks(texts: Sequence[str], names: Collection[str]) -> dict[str, str | None]:
@@ -70,7 +67,7 @@ def picked_results(results: Results, picks: Mapping[str, str | None], reference:
 def without_methods(results: Results, methods: Collection[str]) -> Results:
     """Return the results without the rows of these methods, and without the pictures of their episodes."""
 
-    def of_others(by_method: Mapping[str, T]) -> dict[str, T]:
+    def of_others[T](by_method: Mapping[str, T]) -> dict[str, T]:
         return {method: value for method, value in by_method.items() if method not in methods}
 
     pictured = results.details.get(PICTURED, {})
@@ -116,7 +113,7 @@ def with_new_names(results: Results, names: Mapping[str, str]) -> Results:
     def new_name(method: str) -> str:
         return names.get(method, method)
 
-    def with_new_keys(by_method: Mapping[str, T]) -> dict[str, T]:
+    def with_new_keys[T](by_method: Mapping[str, T]) -> dict[str, T]:
         return {new_name(method): value for method, value in by_method.items()}
 
     checkpoints = {

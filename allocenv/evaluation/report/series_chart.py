@@ -140,7 +140,11 @@ def _draw(axes: "Axes", series: Series, label: str, lines: Lines, is_difference:
     for (method, points), offset in zip(lines.items(), offsets, strict=True):
         means = [point.mean for point in points]
         margins = [point.margin if math.isfinite(point.margin) else math.nan for point in points]
-        style = styles[method] | {"elinewidth": 1.0, "capsize": 2, "linestyle": "-" if numbers else "none"}
+        style: dict[str, Any] = styles[method] | {
+            "elinewidth": 1.0,
+            "capsize": 2,
+            "linestyle": "-" if numbers else "none",
+        }
         axes.errorbar(positions + offset, means, margins, label=chart_text(method), **style)
 
     if is_difference:

@@ -3,15 +3,14 @@
 import logging
 import time
 from collections.abc import Callable, Sequence
-from typing import TypeAlias
 
 from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.utils.processes.pool import TaskName, WorkerPool
 from allocenv.utils.processes.task_cache import ResultCache, run_resumable
 
-ShowProgress: TypeAlias = Callable[[str, float], None]  # called with a description and the fraction completed
-RowListener: TypeAlias = Callable[[Row], None]
+type ShowProgress = Callable[[str, float], None]  # called with a description and the fraction completed
+type RowListener = Callable[[Row], None]
 
 STEP_REPORT_SECONDS = 1.0
 

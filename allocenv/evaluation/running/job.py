@@ -391,7 +391,7 @@ class WorkerJob:
         self.registrations = registrations(type(job.setting.problem))
         self._ready_methods: dict[str, Method] = {}
 
-    def prepare(self) -> "WorkerJob":
+    def prepare(self) -> WorkerJob:
         """Give this process the rules and solvers of a user's problem."""
         for register in self.registrations:
             register()

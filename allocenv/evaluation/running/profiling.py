@@ -22,7 +22,7 @@ class Usage:
     cpu = math.nan
     peak_mb = math.nan
 
-    def __enter__(self) -> "Usage":
+    def __enter__(self) -> Usage:
         try:
             Path("/proc/self/clear_refs").write_text(_RESET_PEAK_MEMORY)
             self._start_memory = _memory_kib("VmRSS")

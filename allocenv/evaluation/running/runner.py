@@ -62,7 +62,7 @@ class WorkItem(NamedTuple):
         return json.dumps(self)
 
     @classmethod
-    def parse(cls, text: TaskName) -> "WorkItem":
+    def parse(cls, text: TaskName) -> WorkItem:
         """Return the task with this string."""
         return cls(*json.loads(text))
 

@@ -11,7 +11,7 @@ from allocenv.evaluation.running.checks import agents_in_this_process
 from allocenv.evaluation.running.job import EvaluationJob, WorkerJob
 from allocenv.evaluation.running.runner import MethodRunner
 from allocenv.utils.processes.pickling import Parcel
-from allocenv.utils.processes.pool import ChunkResult, PreparedJob, TaskName, TaskResult, WorkerPool
+from allocenv.utils.processes.pool import ChunkResult, PreparedJob, TaskName, TaskResult, Work, WorkerPool
 
 
 class SharedPool(ExitStack):
@@ -45,14 +45,14 @@ class SharedPool(ExitStack):
 
 
 class _AllJobs(NamedTuple):
-    """The `Job` and the `Work` of the pool. A worker unpickles each job when it gets a task of it."""
+    """The `Job` of the pool. A worker unpickles each job when it gets a task of it."""
 
     jobs: Sequence[Parcel[PreparedJob]]
 
-    def prepare(self) -> "_AllJobs":
-        return self
+    def prepare(self) -> Work:
+        return self.run
 
-    def __call__(self, task: tuple[int, TaskName]) -> TaskResult:
+    def run(self, task: tuple[int, TaskName]) -> TaskResult:
         job_index, task_name = task
         return self.jobs[job_index].open()(task_name)
 

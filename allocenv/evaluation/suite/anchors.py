@@ -63,12 +63,12 @@ class Anchors:
     probes: Array = field(default_factory=lambda: np.empty(0))
 
     @classmethod
-    def of(cls, naive_objectives: Array, rule_objectives: Array, sources: tuple[str, ...] = ()) -> "Anchors":
+    def of(cls, naive_objectives: Array, rule_objectives: Array, sources: tuple[str, ...] = ()) -> Anchors:
         """Return the anchors, given the two methods' objectives on each instance. Each source counts once."""
         naive, rule = (float(one_per_source(each, sources).mean()) for each in (naive_objectives, rule_objectives))
         return cls(naive, rule, naive_objectives, rule_objectives, sources=sources)
 
-    def converted(self) -> "Anchors":
+    def converted(self) -> Anchors:
         """Return the anchors with their objectives changed from costs to the natural sign, or back."""
         label = ObjectiveLabel(higher_is_better=self.higher_is_better)
         return replace(

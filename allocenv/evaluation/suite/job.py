@@ -41,7 +41,7 @@ class RunName(NamedTuple):
         return f"{self.algorithm}/{self.task}/{self.seed}"
 
     @classmethod
-    def parse(cls, text: str) -> "RunName":
+    def parse(cls, text: str) -> RunName:
         """Return the run with this string."""
         algorithm, task, seed = text.split("/")
         return cls(algorithm, task, int(seed))
@@ -69,7 +69,7 @@ class SuiteJob:
                 )
                 self._blank_records[name, task.name] = record
 
-    def prepare(self) -> "SuiteJob":
+    def prepare(self) -> SuiteJob:
         """Return the job itself. Each worker loads a test set when it first needs it."""
         return self
 
@@ -91,7 +91,7 @@ class SuiteJob:
                 folder = run_folder(self.out, *run)
                 curve = CurveRecorder(task, curve_exam, meter, folder)
                 return self._trained_and_tested(record, TrainingRun(task, run.seed, folder, meter, curve), exams)
-        except (WriteError, MissingData):  # these are faults of the machine, and not of the algorithm
+        except WriteError, MissingData:  # these are faults of the machine, and not of the algorithm
             raise
         except (Exception, SystemExit) as error:
             return _with_error(record, TRAINING, error)

@@ -34,7 +34,7 @@ class Meter:
         folder: the folder of the files, which all processes of the run share.
     """
 
-    _attached: ClassVar["Meter | None"] = None
+    _attached: ClassVar[Meter | None] = None
 
     def __init__(self, problem_class: type[Problem], folder: Path) -> None:
         self.problem_class = problem_class

@@ -87,7 +87,7 @@ class Record:
         """Return whether it holds all that the tables need of a track."""
         return track in self.objectives and track in self.instance_objectives
 
-    def scored(self, anchors: Mapping[str, Anchors]) -> "Record":
+    def scored(self, anchors: Mapping[str, Anchors]) -> Record:
         """Return the record with the scores of its objectives, given its task's anchors by track."""
         label = ObjectiveLabel(higher_is_better=self.higher_is_better)
         objectives = dict(self.objectives)

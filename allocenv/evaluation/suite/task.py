@@ -102,7 +102,7 @@ class Task:
         """Return the method that scores 1 on a track."""
         return self.test_sets[track].rule or self.rule
 
-    def for_validation(self) -> "Task":
+    def for_validation(self) -> Task:
         """Return the task with other instances of the same kind and number in place of its test sets.
 
         They are the problem's validation instances, unless the test set `NAME` has a twin `NAME_validation`.

@@ -51,11 +51,11 @@ class Grid(NamedTuple):
     blocks: Mapping[str, Mapping[str, Sequence[Entry]]]
     notes: list[str]
 
-    def with_notes(self, notes: Iterable[str]) -> "Grid":
+    def with_notes(self, notes: Iterable[str]) -> Grid:
         """Return the table with further notes."""
         return self._replace(notes=[*self.notes, *notes])
 
-    def parts(self, max_width: int, difference_scale: float = 1.0) -> Iterator["Grid"]:
+    def parts(self, max_width: int, difference_scale: float = 1.0) -> Iterator[Grid]:
         """Divide the columns among as few tables as fit this many characters. Each has at least one.
 
         Args:

@@ -51,7 +51,7 @@ def grid_as_latex(grid: Grid) -> str:
     """Return a `tabular` with each difference in small type below its mean. It needs the package booktabs."""
     parts = list(grid.parts(GRID_WIDTH, SCRIPT_SIZE))
     notes = [[] if part is not parts[-1] else [f"{grid.title}.", *grid.notes] for part in parts]
-    return BETWEEN_TABLES.join(map(_grid_part, parts, notes))
+    return BETWEEN_TABLES.join(map(_grid_part, parts, notes, strict=True))
 
 
 def _grid_part(grid: Grid, notes: Sequence[str]) -> str:

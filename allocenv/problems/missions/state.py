@@ -5,7 +5,7 @@ L shortlisted candidates, O offers, E edges of a node. Each row numbers its plac
 tasks, then the depots of its entities.
 """
 
-from typing import Annotated, NamedTuple, TypeAlias
+from typing import Annotated, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -20,7 +20,7 @@ from allocenv.problems.missions.routing.model import Schedule
 from allocenv.utils.errors import UserError
 
 #: Kernels index faster with unsigned numbers, which cannot count from the end.
-Indices: TypeAlias = NDArray[np.uint32]
+type Indices = NDArray[np.uint32]
 
 MAX_TRAVEL_BYTES = 4e9  # every row has its own travel matrix, which dominates the memory of a batch
 

@@ -42,7 +42,7 @@ def render_figure(state: State, row: int) -> "Figure":
     axes = add_panel(figure, (0.075, 0.21, 0.895, 0.64), xlabel, "samples (answers drawn from the model)")
 
     # Each layer covers the lower part of the one before it.
-    top = max(tally.n_samples.max(), MIN_SAMPLES_SHOWN)
+    top = max(int(tally.n_samples.max()), MIN_SAMPLES_SHOWN)
     is_ruled = max(len(questions), top) <= MAX_RULED
     layers = ((tally.n_samples, NEUTRAL), (tally.n_samples - tally.n_unanswered, WASTED), (tally.leader_votes, GAINED))
     for heights, colour in layers:

@@ -47,7 +47,7 @@ def read_current_plan(path: Path, origin: float = 0.0) -> CurrentPlan:
             team = _parse_team(service["team"], origin)
             activities.append(Activity(service["task"], float(service["starts"]) - origin, team, has_work=True))
         absent = [str(name) for name in content.get("absent", ())]
-    except (AttributeError, KeyError, TypeError, ValueError):
+    except AttributeError, KeyError, TypeError, ValueError:
         raise InputError(str(path), "tasks", "an unrecognised structure", "the plan.json of an earlier plan") from None
 
     activities.sort(key=lambda activity: (activity.start, activity.has_work))

@@ -22,9 +22,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
-from typing import NamedTuple
-
-from typing_extensions import Self
+from typing import NamedTuple, Self
 
 from allocenv.problems.missions.readers.to_routing import RoutingMission
 from allocenv.utils.display.escaping import spreadsheet_csv
@@ -78,7 +76,7 @@ class Service:
     cost: float
     team: tuple[Journey, ...]  # the journey of each member
 
-    def shifted(self, offset: float) -> "Service":
+    def shifted(self, offset: float) -> Service:
         """Return the same service, later by the offset."""
         team = tuple(journey.shifted(offset) for journey in self.team)
         return replace(self, starts=self.starts + offset, done=self.done + offset, team=team)
@@ -146,7 +144,7 @@ class Plan:
     def n_tasks(self) -> int:
         return len(self.services) + len(self.unserved)
 
-    def shifted(self, offset: float) -> "Plan":
+    def shifted(self, offset: float) -> Plan:
         """Return the same plan, with all points in time later by the offset."""
         return replace(
             self,

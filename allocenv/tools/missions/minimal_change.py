@@ -73,7 +73,7 @@ def solve_with_few_changes(
     return _with_substitutes(search)
 
 
-def _repin_changed_tasks(search: "_ChangeSearch") -> None:
+def _repin_changed_tasks(search: _ChangeSearch) -> None:
     """Try to pin the changed tasks again, in groups of decreasing size."""
     group_size = len(search.changed_tasks)
     while group_size > 1 and clock.tick() < search.deadline:
@@ -86,7 +86,7 @@ def _repin_changed_tasks(search: "_ChangeSearch") -> None:
             )
 
 
-def _reduce_shifts(search: "_ChangeSearch") -> None:
+def _reduce_shifts(search: _ChangeSearch) -> None:
     """Try to move each shifted start time back to the plan, or at least halfway there."""
     for task in list(search.changed_tasks) * TIGHTENING_PASSES:
         shift = search.commitments[task].shift(search.schedule, task)
@@ -94,7 +94,7 @@ def _reduce_shifts(search: "_ChangeSearch") -> None:
             search.try_tightening(search.changed_tasks | {task: Freedom(any_team=True, max_shift=shift / 2)})
 
 
-def _with_substitutes(search: "_ChangeSearch") -> Schedule:
+def _with_substitutes(search: _ChangeSearch) -> Schedule:
     """Return the schedule in which the changed tasks may have any team, or the current one if that gains little.
 
     A task whose planned start has passed loses no value by waiting for its team, so no earlier step has freed it.

@@ -118,7 +118,7 @@ def _may_have_same_value(first: str, second: str) -> bool:
     return not (first_words and second_words and first_words != second_words)
 
 
-def _start_worker() -> "subprocess.Popen[str]":
+def _start_worker() -> subprocess.Popen[str]:
     """Start the process, and wait until it is ready. In a session of its own, Ctrl-C does not reach it."""
     command = [sys.executable, str(Path(__file__).with_name("math_worker.py"))]
     process = subprocess.Popen(

@@ -4,7 +4,7 @@ import math
 import operator
 import time
 from collections.abc import Callable, Sequence
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from allocenv.utils.errors import ArgumentError, one_line
 from allocenv.utils.hashing import checksum
@@ -45,7 +45,7 @@ class Sample(NamedTuple):
 
 
 #: (the question's text, the maximum number of tokens to generate) -> one new sample
-Sampler: TypeAlias = Callable[[str, int], Sample | tuple[object, int]]
+type Sampler = Callable[[str, int], Sample | tuple[object, int]]
 
 
 class OverloadError(ConnectionError):
@@ -78,7 +78,7 @@ def sample_with_retries(sampler: Sampler, text: str, max_tokens: int, retries: i
     for attempt in range(retries):
         try:
             return sampler(text, max_tokens)
-        except (ValueError, TypeError, OverloadError):
+        except ValueError, TypeError, OverloadError:
             raise
         except Exception:
             time.sleep(FIRST_RETRY_SECONDS * 2**attempt)
@@ -95,7 +95,7 @@ def as_sample(output: object) -> Sample:
         sample = Sample(*output)
         tokens = operator.index(sample.tokens)
         score = None if sample.score is None else float(sample.score)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise TypeError(message) from None
     if tokens < 0 or not math.isfinite(score or 0.0):
         raise TypeError(message)

@@ -8,7 +8,7 @@ import sys
 import tempfile
 import time
 from contextlib import suppress
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import cache
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
@@ -34,7 +34,7 @@ _IMPORT_TIME = time.time()
 def provenance() -> dict[str, Any]:
     """Return what is needed to reproduce this run."""
     return {
-        "time": datetime.now(timezone.utc).isoformat(timespec="seconds"),
+        "time": datetime.now(UTC).isoformat(timespec="seconds"),
         "command": _command(),
         "commit": _commit(),
         "python": platform.python_version(),
@@ -126,7 +126,7 @@ def _commit() -> str | None:
         _git("ls-files", "--error-unmatch", Path(__file__).name)  # an installed copy may sit inside another repository
         commit = _git("rev-parse", "HEAD")
         changes = _git("status", "--porcelain", "--untracked-files=no")
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return None
     return f"{commit}+" if changes else commit
 

@@ -80,7 +80,7 @@ def file_fingerprint(definition: Any) -> str | None:
     """
     try:
         file = Path(inspect.getfile(definition))
-    except (TypeError, OSError):
+    except TypeError, OSError:
         return None
     if not file.is_file():
         return None

@@ -74,5 +74,5 @@ def _spreadsheet_cell(value: object) -> object:
     if not isinstance(value, str):
         return value
 
-    text = value.replace("\0", r"\x00")  # Python 3.10 cannot write it
+    text = value.replace("\0", r"\x00")  # many readers of CSV end a cell there
     return f"'{text}" if _FORMULA.match(text) and not _NUMBER.fullmatch(text) else text

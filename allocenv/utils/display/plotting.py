@@ -29,8 +29,7 @@ def name_figure(figure: "Figure", title: str) -> None:
     figure.set_size_inches(width, height + TITLE_INCHES)
 
     if figure.get_layout_engine() is not None:  # it makes room by itself
-        heading = figure.suptitle(f"{chart_text(title)}\n{figure.get_suptitle()}".strip(), weight="bold")
-        heading.set_wrap(True)  # as an argument, matplotlib 3.8 ignores this if the figure has a title already
+        figure.suptitle(f"{chart_text(title)}\n{figure.get_suptitle()}".strip(), weight="bold", wrap=True)
         return
 
     # Positions are shares of the figure, so they must shrink for everything to stay where it was.

@@ -36,7 +36,7 @@ def to_number(cell: Any) -> float:
     """Return the number in a cell, or NaN if it holds none."""
     try:
         return math.nan if isinstance(cell, bool) else float(cell)
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return math.nan
 
 
@@ -76,7 +76,7 @@ class Column:
     def __getitem__(self, row: int) -> Any:
         return self.values[self.codes[row]]
 
-    def map(self, function: Callable[[Any], Any]) -> "Column":
+    def map(self, function: Callable[[Any], Any]) -> Column:
         """Return the column with the function applied to its cells."""
         return Column(list(map(function, self.values)), self.codes)
 
@@ -125,7 +125,7 @@ class ColumnBuilder:
 
     def build(self) -> Column:
         """Return the column."""
-        values = [*map(self._value_of.get, self._code_of, self._code_of), *self._measurements]
+        values = [*map(self._value_of.get, self._code_of, self._code_of, strict=True), *self._measurements]
         return Column(
             values, np.concatenate([*self._batches, np.arange(len(self._code_of), len(values), dtype=np.int32)])
         )
@@ -151,7 +151,7 @@ class Table:
         """Return a column. If the table has none of this name, all its cells are None."""
         return self.columns[name] if name in self.columns else Column([None], np.zeros(len(self), np.int32))
 
-    def select(self, rows: NDArray[np.bool_] | NDArray[np.int64]) -> "Table":
+    def select(self, rows: NDArray[np.bool_] | NDArray[np.int64]) -> Table:
         """Return the rows that a mask or an array of indices selects."""
         columns = {name: Column(column.values, column.codes[rows]) for name, column in self.columns.items()}
         return replace(self, columns=columns, lines=self.lines[rows])

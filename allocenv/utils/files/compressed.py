@@ -3,11 +3,10 @@
 import bz2
 import gzip
 import lzma
-import sys
 import zlib
-from importlib import import_module
+from compression import zstd
 from io import BufferedReader, BytesIO
-from typing import IO, Any, cast
+from typing import IO, cast
 
 from allocenv.utils.limits import FILE_BYTES
 
@@ -17,11 +16,6 @@ _GZIP_MAGIC = b"\x1f\x8b"
 _BZIP2_MAGICS = tuple(b"BZh%d" % level for level in range(1, 10))
 _XZ_MAGIC = b"\xfd7zXZ\x00"
 _ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
-
-
-def zstd() -> Any:
-    """Return the module `compression.zstd` or its backport. The light installation lacks it, and never asks."""
-    return import_module("compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd")
 
 
 def open_decompressed(file: IO[bytes]) -> IO[bytes]:
@@ -34,7 +28,7 @@ def open_decompressed(file: IO[bytes]) -> IO[bytes]:
     if head.startswith(_XZ_MAGIC):
         return lzma.LZMAFile(file)
     if head.startswith(_ZSTD_MAGIC):
-        return cast(IO[bytes], zstd().ZstdFile(file))
+        return cast(IO[bytes], zstd.ZstdFile(file))
     return file
 
 
@@ -53,13 +47,12 @@ def compress(name: str, content: bytes) -> bytes:
     if name.endswith(".xz"):
         return lzma.compress(content, preset=1)
     if name.endswith(".zst"):
-        return cast(bytes, zstd().compress(content))
+        return zstd.compress(content)
     return content
 
 
 def is_decompression_error(error: Exception) -> bool:
     """Return whether the error says that compressed data is truncated or damaged."""
-    is_zstd_error = type(error).__name__ == "ZstdError"  # its module is imported only for data that needs it
     is_bzip2_error = type(error) is OSError and error.errno is None  # bz2 has no class of its own
-    is_other = isinstance(error, EOFError | gzip.BadGzipFile | zlib.error | lzma.LZMAError)
-    return is_zstd_error or is_bzip2_error or is_other
+    is_other = isinstance(error, EOFError | gzip.BadGzipFile | zlib.error | lzma.LZMAError | zstd.ZstdError)
+    return is_bzip2_error or is_other

@@ -231,7 +231,7 @@ class FileVersion(NamedTuple):
     stamps: tuple[tuple[int, ...], ...]  # the identity, size and times of the path, and of a folder's files
 
     @classmethod
-    def of(cls, path: Path) -> "FileVersion":
+    def of(cls, path: Path) -> FileVersion:
         """Return the present version. A missing file has one too, so that its reader can report it."""
         paths = [path, *visible_entries(path)] if os.path.isdir(path) else [path]
         statuses = [entry.stat() for entry in paths if os.path.exists(entry)]

@@ -10,12 +10,12 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from allocenv.utils.errors import UserError
 from allocenv.utils.files.io import PARTIAL_NAME, rename, writing
 
-InputPath: TypeAlias = str | os.PathLike[str] | None  # None for an option that is not given
+type InputPath = str | os.PathLike[str] | None  # None for an option that is not given
 
 
 class OutputFiles(NamedTuple):

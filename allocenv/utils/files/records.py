@@ -5,7 +5,6 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from itertools import islice
-from typing import TypeAlias
 
 import numpy as np
 
@@ -19,7 +18,7 @@ from allocenv.utils.limits import TABLE_ROWS, validate_size
 
 PARQUET_MAGIC = b"PAR1"
 
-Records: TypeAlias = Iterable[tuple[int, Mapping[str, object]]]  # (line number, values by name)
+type Records = Iterable[tuple[int, Mapping[str, object]]]  # (line number, values by name)
 
 _JSON_LIST = re.compile(r"\[\s*[\[\]{\"\d]")  # unlike a title such as [Draft]
 
@@ -66,7 +65,7 @@ def read_json_lines(
 
             try:
                 values = json.loads(line)
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 if may_be_unfinished and line.startswith("{") and not line.endswith("\n"):
                     return
                 values = None

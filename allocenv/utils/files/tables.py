@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import reduce
 from itertools import chain, islice, repeat
 from operator import iadd
-from typing import Literal, TypeAlias
+from typing import Literal
 from unicodedata import normalize
 
 import numpy as np
@@ -29,9 +29,9 @@ BATCH_ROWS = 256  # few enough to stay in the processor's cache
 #: How many cells a row may have, compared with the header. Surplus cells are always empty.
 #: With `same`, either all rows have them or none. Where the last columns are optional, such a cell is often the only
 #: sign that a stray comma has shifted a row.
-RowLength: TypeAlias = Literal["same", "at_least", "any"]
+RowLength = Literal["same", "at_least", "any"]
 
-_Batch: TypeAlias = tuple[NDArray[np.int64], list[list[str]]]  # the first line and the cells of each row
+type _Batch = tuple[NDArray[np.int64], list[list[str]]]  # the first line and the cells of each row
 
 _UNNAMED = re.compile(r"(Unnamed: \d+)?")  # pandas gives that name to a column without one
 

@@ -6,15 +6,13 @@ import pickle
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import cloudpickle
 from cloudpickle import Pickler
 
 from allocenv.utils.code.imports import named_in_main
 from allocenv.utils.errors import ArgumentError, UserError, one_line
-
-T = TypeVar("T")
 
 
 class UnpicklableError(ArgumentError):
@@ -61,14 +59,14 @@ def _arrives_intact(error: BaseException) -> bool:
         return False
 
 
-class Parcel(Generic[T]):
+class Parcel[T]:
     """An object on its way to another process, which unpickles it only if it needs it, and so may spare its imports."""
 
     def __init__(self, value: T) -> None:
         self._value = value
         self._pickled: bytes | None = None  # set in a sealed parcel, which has no value yet
 
-    def sealed(self) -> "Parcel[T]":
+    def sealed(self) -> Parcel[T]:
         """Return a parcel with the object as it is now. Raises UnpicklableError if it cannot be sent."""
         return _sealed_parcel(self._pickled or _dumps(self._value))
 

@@ -13,15 +13,15 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextlib import contextmanager
 from functools import partial
-from typing import Any, NamedTuple, Protocol, TypeAlias
+from typing import Any, NamedTuple, Protocol
 
 from allocenv.utils.processes.pickling import UnpicklableError
 from allocenv.utils.processes.workers import Workers, allowed_processes
 
-Task: TypeAlias = Any
-TaskName: TypeAlias = str
-TaskResult: TypeAlias = Any
-Work: TypeAlias = Callable[[Task], TaskResult]
+type Task = Any
+type TaskName = str
+type TaskResult = Any
+type Work = Callable[[Task], TaskResult]
 
 TARGET_CHUNK_SECONDS = 1.0  # far more than the overhead of a chunk, but little to lose if the run is killed
 MAX_CHUNKS_PER_SECOND = 200  # total over all workers; one process can easily submit and store this many

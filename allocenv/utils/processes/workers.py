@@ -45,7 +45,7 @@ THREAD_VARIABLES = (
 _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _PR_SET_PDEATHSIG = 1  # see `man 2 prctl`
 
-_spare_workers: ContextVar["Workers | None"] = ContextVar("spare_workers", default=None)
+_spare_workers: ContextVar[Workers | None] = ContextVar("spare_workers", default=None)
 _worker_function: Parcel[Callable[..., Any]] | None = None  # set only in a worker
 
 
@@ -129,7 +129,7 @@ class Workers:
             self._executor.shutdown(kill_workers=True)
             self._executor = None
 
-    def __enter__(self) -> "Workers":
+    def __enter__(self) -> Workers:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from types import FrameType
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import numpy as np
 import typer
@@ -27,7 +27,7 @@ N_REPEATS = 2
 SAMPLE_SECONDS = 0.01
 
 #: A function that does a little work, and returns its seconds and its units, such as decisions.
-Rival: TypeAlias = Callable[[], tuple[float, float]]
+type Rival = Callable[[], tuple[float, float]]
 
 # A child's peak memory includes that of its parent at the fork, so a small process launches it.
 _LAUNCHER = """

@@ -46,7 +46,11 @@ def are_identical(first, second):
     if isinstance(first, dict):
         return first.keys() == second.keys() and all(are_identical(first[key], second[key]) for key in first)
     if isinstance(first, list | tuple):
-        return type(first) is type(second) and len(first) == len(second) and all(map(are_identical, first, second))
+        return (
+            type(first) is type(second)
+            and len(first) == len(second)
+            and all(map(are_identical, first, second, strict=True))
+        )
     return first == second
 
 

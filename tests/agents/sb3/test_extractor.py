@@ -93,14 +93,6 @@ def test_rows_are_scored_for_their_own_stage(extractor, obs):
     assert not torch.allclose(after[PLACEMENT], before[PLACEMENT])
 
 
-@pytest.mark.filterwarnings("ignore::torch.jit.TracerWarning", "ignore:.*torch.jit.trace")
-def test_a_trace_holds_for_observations_with_other_equal_rows(extractor, obs):
-    example = obs | {"slots": torch.ones_like(obs["slots"]), "stage": obs["stage"].flip(0)}
-    traced = torch.jit.trace(extractor, (example,))
-
-    torch.testing.assert_close(traced(obs), extractor(obs))
-
-
 def test_a_gradient_reaches_only_its_own_observation_among_equal_ones(extractor, obs):
     twins = {name: tensor[[SLOT, SLOT]] for name, tensor in obs.items()}
     twins["slots"].requires_grad_()

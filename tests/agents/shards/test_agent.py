@@ -38,7 +38,7 @@ def after_an_iteration(config):
     agent = ShardedAgent(config, config.make_problem(), Logger(None, []))
     before = [weight.clone() for weight in agent.weights().values()]
     agent.run_iteration()
-    return agent, not all(map(torch.equal, before, agent.weights().values()))
+    return agent, not all(map(torch.equal, before, agent.weights().values(), strict=True))
 
 
 @pytest.mark.slow

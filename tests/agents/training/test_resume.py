@@ -54,7 +54,7 @@ def are_equal(first, second):
         keys = first.keys() - {"t"}  # SB3's name for an episode's wall time
         return first.keys() == second.keys() and all(are_equal(first[key], second[key]) for key in keys)
     if isinstance(first, list | tuple):
-        return len(first) == len(second) and all(map(are_equal, first, second))
+        return len(first) == len(second) and all(map(are_equal, first, second, strict=True))
     return first == second
 
 

@@ -105,7 +105,9 @@ def test_a_dead_end_is_refunded_as_much_work_as_a_whole_plan():
 def test_nothing_changes_without_a_wait_or_without_a_count_of_the_work(changes):
     with_missing, without = small_config(**changes), small_config(**changes | {"counts": "nothing"})
 
-    assert all(map(torch.equal, weights_after_training(with_missing, 6), weights_after_training(without, 6)))
+    assert all(
+        map(torch.equal, weights_after_training(with_missing, 6), weights_after_training(without, 6), strict=True)
+    )
     assert measure_reward_scale(with_missing.make_problem(), N_STEPS) == measure_reward_scale(without.make_problem())
 
 

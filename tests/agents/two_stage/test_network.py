@@ -190,8 +190,8 @@ def assert_agrees_with_the_reference(network, inputs):
         return torch.autograd.grad(sum(part.tanh().mean() for part in parts), list(network.parameters()))
 
     expected_gradients = gradients(expected)
-    assert all(map(are_close, gradients(outputs), expected_gradients))
-    assert all(map(are_close, gradients(plain_outputs), expected_gradients))
+    assert all(map(are_close, gradients(outputs), expected_gradients, strict=True))
+    assert all(map(are_close, gradients(plain_outputs), expected_gradients, strict=True))
 
 
 @pytest.mark.parametrize("sharpness", [1, 300])  # the larger one reaches CLIP

@@ -88,7 +88,7 @@ def test_observations_do_not_reveal_correctness_or_undrawn_samples():
     second, _ = play(problem, make_instance(["bbac", "acc"], budget=100), [0, 1, 0, 0])
 
     assert first.costs() == second.costs()
-    assert all(map(np.array_equal, first.observe(), second.observe()))
+    assert all(map(np.array_equal, first.observe(), second.observe(), strict=True))
     assert np.array_equal(first.placement_features(np.zeros(1)), second.placement_features(np.zeros(1)))
 
 

@@ -95,7 +95,7 @@ def resampled_means(deviations: Array, seed: int) -> Array:
         blocks.append(counts @ deviations.T / n_instances)
 
     spread = _t_factor(n_instances, n_instances - 1) / t_quantile(math.inf)
-    return spread * np.concatenate(blocks)
+    return np.asarray(spread * np.concatenate(blocks))
 
 
 def _interquartile_means(samples: Array) -> Array:

@@ -37,7 +37,7 @@ class Pool(NamedTuple):
         """The tokens of a mean rollout, where all prompts and stages weigh the same."""
         return float(expected_lengths(self.rates.mean(axis=1), self.lengths).mean())
 
-    def select(self, prompts: LongArray) -> "Pool":
+    def select(self, prompts: LongArray) -> Pool:
         """Return the pool of these prompts, with their sources numbered anew."""
         _, source = np.unique(self.source[prompts], return_inverse=True)
         return Pool(self.rates[prompts], self.lengths[prompts], source.astype(np.int32), self.keys[prompts])

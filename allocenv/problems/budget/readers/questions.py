@@ -5,14 +5,14 @@ Trainers log the text of a prompt, not its id. Different questions can share a t
 
 from collections import Counter
 from collections.abc import Container, Sequence
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from allocenv.utils.notes import Note, Weight
 
 #: Columns that describe the question rather than an individual rollout.
 DETAIL_COLUMNS = ("gts", "ground_truth", "data_source", "image_id", "image_path", "image_url")
 
-Details: TypeAlias = tuple[tuple[str, str], ...]  # (column, value) pairs
+type Details = tuple[tuple[str, str], ...]  # (column, value) pairs
 
 
 class QuestionFields(NamedTuple):

@@ -34,11 +34,11 @@ class LogRows(NamedTuple):
     response: LongArray  # see `response_keys`
 
     @classmethod
-    def concatenate(cls, parts: Sequence["LogRows"]) -> "LogRows":
+    def concatenate(cls, parts: Sequence[LogRows]) -> LogRows:
         """Join the rows of several tables or files."""
         return cls._make(map(np.concatenate, zip(*parts, strict=True)))
 
-    def select(self, index: BoolArray | LongArray) -> "LogRows":
+    def select(self, index: BoolArray | LongArray) -> LogRows:
         """Return the rows that a mask or an array of indices selects."""
         return LogRows._make(array[index] for array in self)
 
@@ -62,7 +62,11 @@ def read_questions(table: Table, header: LogHeader) -> tuple[list[QuestionFields
             earlier if cell in EMPTY_CELLS else (*earlier, (name, repr(cell)))
             for earlier, cell in zip(pairs, cells, strict=True)
         ]
-    return list(map(QuestionFields, Column(names.values, names.codes[first_rows]).tolist(), pairs)), first_rows, index
+    return (
+        list(map(QuestionFields, Column(names.values, names.codes[first_rows]).tolist(), pairs, strict=True)),
+        first_rows,
+        index,
+    )
 
 
 def read_numbers(table: Table, column: str | None, minimum: int, maximum: int, is_read: BoolArray) -> Array:

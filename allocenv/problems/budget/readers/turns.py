@@ -8,7 +8,6 @@ from collections import defaultdict
 from collections.abc import Mapping
 from heapq import merge
 from operator import itemgetter
-from typing import TypeAlias
 
 from allocenv.problems.budget.readers.columns import PROMPT_TEXT_COLUMNS, VERL_ID_COLUMN
 from allocenv.utils.files.columns import Table
@@ -16,7 +15,7 @@ from allocenv.utils.files.records import Records, to_tables
 
 _TURN_ID = re.compile(r"(?P<prompt>[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})_(?P<rollout>[0-9]+)_(?P<turn>[0-9]+)")
 
-_Line: TypeAlias = tuple[int, Mapping[str, object]]
+type _Line = tuple[int, Mapping[str, object]]
 
 
 def with_turns_joined(tables: list[Table], tokens_column: str) -> list[Table]:

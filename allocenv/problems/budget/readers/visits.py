@@ -21,7 +21,7 @@ class Visits(NamedTuple):
     n_rollouts: LongArray  # from all rows
     tokens: Array  # NaN if any row has none
 
-    def select(self, index: BoolArray | LongArray) -> "Visits":
+    def select(self, index: BoolArray | LongArray) -> Visits:
         """Return the visits that a mask or an array of indices selects."""
         return Visits._make(array[index] for array in self)
 

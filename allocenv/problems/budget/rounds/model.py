@@ -278,7 +278,7 @@ def _divide_by_claims(state: State, row: int) -> None:
     """Divide the free rollouts in proportion to the claims. All groups share those that are unclaimed or too many."""
     n_rollouts = n_free(state, row)
     claims = state.claims[row, : n_groups(state, row)]
-    all_claims = max(claims.sum(), 1)
+    all_claims = max(int(claims.sum()), 1)
 
     # Rounding the running sum gives whole rollouts, and loses none.
     earlier_claims = 0

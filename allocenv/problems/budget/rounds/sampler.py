@@ -6,7 +6,7 @@ Axes: P prompts, T rollouts.
 import reprlib
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import ArrayLike
@@ -69,7 +69,7 @@ class PromptSampler(ABC):
         """
 
 
-MakeSampler: TypeAlias = Callable[[TrainingRun], PromptSampler]
+type MakeSampler = Callable[[TrainingRun], PromptSampler]
 
 
 def sample_update(

@@ -1,7 +1,6 @@
 """Policies that plan all groups of an update at once: equal groups, the published rules, and the oracle."""
 
 from collections.abc import Callable
-from typing import TypeAlias
 
 import numpy as np
 
@@ -15,11 +14,11 @@ from allocenv.problems.budget.problem import Budget
 from allocenv.problems.budget.reward import GRPO_GROUP, MIN_GROUP, first_value_at_rates, freshness
 
 #: The slot and the number of rollouts of each group, in the order in which they are started.
-Groups: TypeAlias = list[tuple[int, int]]
+type Groups = list[tuple[int, int]]
 #: (problem, state, row) -> the groups of the row's current update
-PlanUpdate: TypeAlias = Callable[[Budget, State, int], Groups]
+type PlanUpdate = Callable[[Budget, State, int], Groups]
 #: (the recent rewards of M prompts [M, W], the mean group size) -> the rollouts of each prompt [M]
-DivideRollouts: TypeAlias = Callable[[FloatArray, int], LongArray]
+type DivideRollouts = Callable[[FloatArray, int], LongArray]
 
 _current_stage = interpreted(current_stage)
 _freshness = interpreted(freshness)  # takes arrays

@@ -130,7 +130,7 @@ class RetryRule:
             **{f"retry.{name}": array.copy() for name, array in self._records._asdict().items()},
         }
 
-    def restored(self, state: Mapping[str, Array | str]) -> "RetryRule":
+    def restored(self, state: Mapping[str, Array | str]) -> RetryRule:
         """Return a rule for the same data set that continues from a state. This one is unchanged."""
         rule = copy.copy(self)
         rule._seed, rule._n_steps, rule._n_left = json.loads(str(state["retry.progress"]))
@@ -158,8 +158,8 @@ class RetryRule:
 
         # At first, every prompt is expected to fail. Later, a source with few outcomes is judged by the others.
         overall_failure_rate = (records.n_failed.sum() + 1) / (records.n_tried.sum() + 1)
-        failure_rates: Array = (records.n_failed + overall_failure_rate) / (records.n_tried + 1)
-        return FIRST_ROLLOUTS + failure_rates * (PLANNED_ROLLOUTS - FIRST_ROLLOUTS)
+        failure_rates = (records.n_failed + overall_failure_rate) / (records.n_tried + 1)
+        return np.asarray(FIRST_ROLLOUTS + failure_rates * (PLANNED_ROLLOUTS - FIRST_ROLLOUTS))
 
     def _whole_counts(self, expected_counts: Array) -> LongArray:
         """Round the prompts of each source, [S], so that fractions carry over and at least one prompt is taken."""
@@ -193,7 +193,11 @@ class RetryRule:
     def _record(self, success_rates: Array) -> None:
         records = self._records
         sources = self._source[self.prompts]
-        additions = [(records.n_tried, 1.0), (records.n_solved, success_rates), (records.n_failed, success_rates == 0)]
+        additions: list[tuple[Array, Array | float]] = [
+            (records.n_tried, 1.0),
+            (records.n_solved, success_rates),
+            (records.n_failed, success_rates == 0),
+        ]
         for sums, values in additions:
             sums *= DISCOUNT
             np.add.at(sums, sources, values)

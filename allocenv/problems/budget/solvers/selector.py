@@ -1,7 +1,7 @@
 """The interface of published methods that select prompts for equal groups, and how they play the environment."""
 
 from collections.abc import Callable
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 import numpy as np
 
@@ -24,7 +24,7 @@ class Selector(Protocol):
 
 
 #: (the number of prompts, a generator) -> a selector that has seen nothing yet
-MakeSelector: TypeAlias = Callable[[int, np.random.Generator], Selector]
+type MakeSelector = Callable[[int, np.random.Generator], Selector]
 
 
 class SelectedGroups:

@@ -50,7 +50,7 @@ def as_mission(project: Mapping[str, Any]) -> MissionInstance:
         start_xy=0.0,
         ability=abilities,
         task_xy=0.0,
-        need=list(map(_skills, project["people"], project["certificates"])),
+        need=list(map(_skills, project["people"], project["certificates"], strict=False)),
         duration=project["work"],
         shift=shifts,
         precedences=tuple((first, task) for task, firsts in enumerate(project["after"]) for first in firsts),

@@ -7,11 +7,11 @@ the parsed value, or raises InputError.
 import math
 import re
 from collections.abc import Callable
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from allocenv.utils.errors import InputError
 
-Parser: TypeAlias = Callable[[str, str, object], object]
+type Parser = Callable[[str, str, object], object]
 
 MAX_NUMBER = 1e9  # the largest cost, value, duration or coordinate
 MAX_TIMESTAMP = 1e13  # times above MAX_NUMBER are Unix timestamps, in seconds or milliseconds
@@ -189,7 +189,7 @@ def _to_float(value: object) -> float:
         return math.nan
     try:
         return float(value)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return math.nan
 
 

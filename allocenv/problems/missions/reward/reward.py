@@ -133,8 +133,8 @@ def _cost(state: State, row: int, time: float, travel: float, price: float) -> f
     """Return what the entities' time, their travel and their price add to the forecast."""
     mission = state.mission
     cost: float = time / mission.n_entities[row] + mission.travel_weight[row] * travel + price
-    cost *= mission.time_weight[row]
-    return cost
+    time_weight: float = mission.time_weight[row]
+    return cost * time_weight
 
 
 @kernel

@@ -169,7 +169,7 @@ class _Search:
         self.n_iterations = 0
 
         n_tasks, n_skills = problem.need.shape
-        max_team_size = int(min(problem.n_entities, max(problem.need.sum(axis=1).max(), 1)))
+        max_team_size = min(problem.n_entities, max(int(problem.need.sum(axis=1).max()), 1))
         self.solution = allocate_arrays(WorkingSchedule, T=n_tasks, M=problem.n_entities, K=n_skills, W=max_team_size)
         self.solution.rng[:] = make_rng(seed)
 

@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from graphlib import TopologicalSorter
 from heapq import heappop, heappush
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 import numpy as np
 from numpy.typing import ArrayLike
@@ -30,8 +30,8 @@ from allocenv.core import Array, BoolArray, LongArray
 NO_TASK = -1
 EPSILON = 1e-9  # smaller differences between times or costs are rounding noise
 
-Objective: TypeAlias = Literal["finish", "travel", "makespan"]  # see `objective.py`
-Precedence: TypeAlias = tuple[int, int]  # (first, second): the second task starts once the first has ended
+Objective = Literal["finish", "travel", "makespan"]  # see `objective.py`
+Precedence = tuple[int, int]  # (first, second): the second task starts once the first has ended
 
 BENCHMARK_SPEED = 0.2  # the speed of the robots in DCMRTA and HeteroMRTA
 TOLERANCE = 1e-9  # relative tolerance on deadlines, because sums of times have rounding errors
@@ -78,7 +78,7 @@ class Routing:
         precedences: tuple[Precedence, ...] = (),
         objective: Objective = "finish",
         breaks: tuple[int, ...] = (),
-    ) -> "Routing":
+    ) -> Routing:
         """Return a problem with these fields, broadcast to their shapes.
 
         Without `travel_times`, entities travel in straight lines at `speed`.
@@ -204,7 +204,7 @@ class Schedule(NamedTuple):
     routes: list[list[int]]  # the tasks of each entity, in order
 
     @classmethod
-    def empty(cls, n_tasks: int, n_entities: int) -> "Schedule":
+    def empty(cls, n_tasks: int, n_entities: int) -> Schedule:
         """Return a schedule that serves no task."""
         return cls(
             start=np.full(n_tasks, np.inf),

@@ -155,8 +155,7 @@ def _insertion_cost(
 
     cost += delay_weight * data.urgency[task] * start
     makespan: float = solution.makespan[0]
-    cost += max(0.0, all_done - makespan)
-    return cost
+    return float(cost + max(0.0, all_done - makespan))
 
 
 @kernel

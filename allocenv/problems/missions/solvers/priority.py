@@ -123,4 +123,4 @@ def _score(state: State, row: int, task: int, start: float, rule: PriorityRule) 
     score -= rule.size_bonus * (size / TYPICAL_TEAM)
     score -= rule.distance_bonus * (way_home / unit)
     score -= rule.tail_bonus * (mission.tail_with_deadlines[row, task] / unit)
-    return score - rule.risk_bonus * risk
+    return float(score - rule.risk_bonus * risk)

@@ -233,7 +233,7 @@ def windows_overlap(first: Window, second: Window) -> bool:
     end = min(first.offset + first.end, second.offset + second.end)
     if begin >= end:
         return False
-    return all(map(np.array_equal, content_of(first, begin, end), content_of(second, begin, end)))
+    return all(map(np.array_equal, content_of(first, begin, end), content_of(second, begin, end), strict=True))
 
 
 def content_of(window: Window, begin: int, end: int) -> tuple[Array, ...]:

@@ -63,12 +63,12 @@ class Workload:
         """The number of requests that gives `accesses_per_page`."""
         return max(1, round(self.accesses_per_page * self.unique_pages / self.mean_pages))
 
-    def with_requests(self, n_requests: int) -> "Workload":
+    def with_requests(self, n_requests: int) -> Workload:
         """Return the workload with a different number of requests. Its number of pages changes in proportion."""
         n_pages = round(n_requests * self.mean_pages / self.accesses_per_page)
         return replace(self, unique_pages=max(n_pages, int(self.mean_pages) + 1))
 
-    def with_duration(self, hours: float, n_requests: int | None = None) -> "Workload":
+    def with_duration(self, hours: float, n_requests: int | None = None) -> Workload:
         """Return the workload with a different duration. The request rate is kept unless `n_requests` is given."""
         seconds = SECONDS_PER_HOUR * hours
         if n_requests is None:

@@ -1,7 +1,7 @@
 """What `Storage` needs to know about a mode."""
 
 from collections.abc import Callable
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from allocenv.core import FeatureNames, IntArray, Outcome
 from allocenv.problems.storage.episode import BatchState, EpisodeParams
@@ -10,9 +10,9 @@ from allocenv.problems.storage.simulator.system import CompiledSystem
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 
 #: The read-only arrays that a mode computes from a trace. Each mode has its own type.
-Tables: TypeAlias = Any
+type Tables = Any
 #: (requests, system, params, tables, state, actions, outcome, lo, hi): carries out an action in each row, and observes
-StepKernel: TypeAlias = Callable[
+type StepKernel = Callable[
     [Requests, CompiledSystem, EpisodeParams, Tables, BatchState, IntArray, Outcome, int, int], None
 ]
 

@@ -80,10 +80,16 @@ def guess_columns(path: str) -> ColumnGuess:
         volumes = [name for name, role in zip(names, roles, strict=True) if role == "volume"]
         return ColumnGuess(doubt=" and ".join(doubts) + (f"; {', '.join(volumes)} must be a volume" if volumes else ""))
 
-    is_certain = has_all_columns and {"time", "op"} <= set(roles) and all(map(_is_unambiguous, roles, names, columns))
+    is_certain = (
+        has_all_columns
+        and {"time", "op"} <= set(roles)
+        and all(map(_is_unambiguous, roles, names, columns, strict=False))
+    )
     skipped_names = [name for name, role in zip(names, roles, strict=True) if role == SKIPPED]
     unknown_names = tuple(filterfalse(is_irrelevant, skipped_names))
-    return ColumnGuess(",".join(map(_describe_column, roles, names, columns)), is_certain, unknown_names=unknown_names)
+    return ColumnGuess(
+        ",".join(map(_describe_column, roles, names, columns, strict=False)), is_certain, unknown_names=unknown_names
+    )
 
 
 def is_irrelevant(name: str) -> bool:

@@ -25,12 +25,12 @@ class RawRequests(NamedTuple):
     volume: Array | None  # [T]  any numbers or names; None for a single volume
 
     @classmethod
-    def concatenate(cls, parts: "list[RawRequests]") -> "RawRequests":
+    def concatenate(cls, parts: list[RawRequests]) -> RawRequests:
         """Join consecutive parts of one trace."""
         columns = [None if arrays[0] is None else np.concatenate(arrays) for arrays in zip(*parts, strict=True)]
         return cls._make(columns)
 
-    def select(self, index: BoolArray | LongArray | slice) -> "RawRequests":
+    def select(self, index: BoolArray | LongArray | slice) -> RawRequests:
         """Return the requests that a mask, an array of indices or a slice selects."""
         return RawRequests._make(None if column is None else column[index] for column in self)
 

@@ -9,7 +9,7 @@ import os
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from allocenv.problems.storage.readers.archives import validate_single_trace
 from allocenv.problems.storage.readers.blktrace import files_of_recording, read_blktrace
@@ -37,7 +37,7 @@ from allocenv.utils.files.names import data_name
 from allocenv.utils.notes import Note, Weight
 
 #: (path, the maximum number of requests or None, where to report invalid lines or records) -> the file's content
-Reader: TypeAlias = Callable[[str, int | None, ErrorLog], FileContent]
+type Reader = Callable[[str, int | None, ErrorLog], FileContent]
 
 READERS: dict[str, Reader] = {
     "blkparse": read_blkparse,

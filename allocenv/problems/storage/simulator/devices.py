@@ -115,7 +115,7 @@ class Timing(NamedTuple):
     sigma: Array  # [2, D]  the lognormal noise parameter; 0 if every I/O takes its expected time
 
     @classmethod
-    def from_devices(cls, devices: tuple[Device, ...]) -> "Timing":
+    def from_devices(cls, devices: tuple[Device, ...]) -> Timing:
         """Return the timing of the devices for pages of 4 KiB."""
         track_us = np.array([device.track_us for device in devices], np.float64)
         seek_us = np.array([device.seek_us for device in devices], np.float64)

@@ -29,7 +29,7 @@ class Replayer(Protocol):
     A policy that moves single pages sets the attribute `tiers_only = True`: a cache admits or bypasses whole requests.
     """
 
-    def __call__(self, simulation: "Simulation", n_requests: int, /) -> None:
+    def __call__(self, simulation: Simulation, n_requests: int, /) -> None:
         """Serve the next requests, and write their latencies into `simulation.next_latencies(n_requests)`."""
 
 

@@ -58,7 +58,7 @@ class Trace(Immutable):
         write: Array,
         volume: Array | None = None,
         page_bytes: int = PAGE_BYTES,
-    ) -> "Trace":
+    ) -> Trace:
         """Build a trace from requests whose offsets and sizes are in bytes.
 
         Args:
@@ -136,7 +136,7 @@ class Trace(Immutable):
         pages: IntArray = (np.repeat(self.requests.first_page, n_pages) + index_in_request).astype(np.int32)
         return pages
 
-    def part(self, begin: int, end: int) -> "Trace":
+    def part(self, begin: int, end: int) -> Trace:
         """Return the requests from `begin` to `end - 1`. Pages keep their numbers."""
         requests = self.requests
         selected_requests = requests._replace(
@@ -147,7 +147,7 @@ class Trace(Immutable):
         )
         return replace(self, requests=selected_requests)
 
-    def head(self, n_requests: int) -> "Trace":
+    def head(self, n_requests: int) -> Trace:
         """Return the first requests as a separate trace, which has only the pages that they touch."""
         requests = self.part(0, n_requests).requests
         return Trace.from_bytes(
@@ -159,7 +159,7 @@ class Trace(Immutable):
             page_bytes=self.page_bytes,
         )
 
-    def with_pages(self, begin: LongArray, end: LongArray) -> "Trace":
+    def with_pages(self, begin: LongArray, end: LongArray) -> Trace:
         """Return the same requests in a trace that also holds the pages of the address ranges [begin, end).
 
         The pages are numbered anew. The `footprint` is kept, so the devices keep their capacities.
@@ -173,13 +173,13 @@ class Trace(Immutable):
         )
         return replace(self, requests=renumbered, original_footprint=self.footprint)
 
-    def with_assumed_clock(self, interval_ms: float) -> "Trace":
+    def with_assumed_clock(self, interval_ms: float) -> Trace:
         """Return the trace with a request every `interval_ms`. Its name says so, and with it every table."""
         time_ns = round(1e6 * interval_ms) * np.arange(len(self), dtype=np.int64)
         name = f"{self.name} (assumed clock)"
         return replace(self, name=name, requests=self.requests._replace(time=time_ns), timed=True)
 
-    def halves(self) -> tuple["Trace", "Trace"]:
+    def halves(self) -> tuple[Trace, Trace]:
         """Return the first half, for training, and the second half, for evaluation."""
         middle = len(self) // 2
         return self.part(0, middle), self.part(middle, len(self))

@@ -31,7 +31,7 @@ class Distributions(NamedTuple):
     scratch: Array  # [N_ATOMS]  working space for `greedy_c51_action`
 
     @classmethod
-    def zeros(cls) -> "Distributions":
+    def zeros(cls) -> Distributions:
         return cls(np.zeros(N_ATOMS), np.zeros(N_ATOMS), np.zeros(N_ATOMS), np.zeros(N_ATOMS))
 
 

@@ -51,7 +51,7 @@ class AccessCounts(NamedTuple):
     next_request: LongArray  # [1]  the first request not yet counted
 
     @classmethod
-    def zeros(cls, n_pages: int) -> "AccessCounts":
+    def zeros(cls, n_pages: int) -> AccessCounts:
         return cls(np.zeros(n_pages), np.zeros(n_pages), np.zeros(1), np.zeros(1, np.int64))
 
 

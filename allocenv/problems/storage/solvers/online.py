@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 
@@ -20,9 +20,9 @@ from allocenv.problems.storage.solvers.sibyl import PUBLISHED_PARAMS, Sibyl
 
 OPTIMIZER_FIELDS = ("first_moment", "second_moment", "n_steps")  # of `mlp.MLP`
 
-Settings: TypeAlias = Mapping[str, Any]  # the hyperparameters that differ from an agent's defaults
-OnlineReplayer: TypeAlias = Sibyl | Harmonia | PageValue
-AgentFactory: TypeAlias = Callable[[Trace, System, int, Settings], OnlineReplayer]
+type Settings = Mapping[str, Any]  # the hyperparameters that differ from an agent's defaults
+type OnlineReplayer = Sibyl | Harmonia | PageValue
+type AgentFactory = Callable[[Trace, System, int, Settings], OnlineReplayer]
 
 
 class ReplayLearner:

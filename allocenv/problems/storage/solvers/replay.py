@@ -4,7 +4,6 @@ import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeAlias
 
 import numpy as np
 
@@ -31,7 +30,7 @@ from allocenv.utils.errors import UserError
 N_MOMENTS = 400
 
 #: (trace, system, seed) -> a policy for one replay. It may train on the first half of the trace.
-ReplayerFactory: TypeAlias = Callable[[Trace, System, int], Replayer]
+type ReplayerFactory = Callable[[Trace, System, int], Replayer]
 
 
 @dataclass(frozen=True)

@@ -6,7 +6,6 @@ member at a time.
 
 from dataclasses import replace
 from functools import partial
-from typing import TypeAlias
 
 import numpy as np
 
@@ -21,8 +20,8 @@ from allocenv.problems.task.solvers.registry import solvers_for
 from allocenv.problems.task.state import NO_BIN, NO_TASK, OPEN, State, row_params
 from allocenv.utils.errors import UserError
 
-Action: TypeAlias = tuple[int, int]
-Teams: TypeAlias = dict[int, list[int]]  # the members by task bin
+type Action = tuple[int, int]
+type Teams = dict[int, list[int]]  # the members by task bin
 
 
 class MemberByMember:

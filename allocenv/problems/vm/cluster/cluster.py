@@ -13,7 +13,6 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import combinations
 from math import comb
-from typing import TypeAlias
 
 import numpy as np
 
@@ -28,10 +27,10 @@ MAX_COST = 1e9
 NO_GROUP = -1
 
 #: The vCPUs that hosts may allocate per core: one user-specified ratio, or an inferred ratio per named host cluster.
-Overcommit: TypeAlias = float | Mapping[str, float] | None
+Overcommit = float | Mapping[str, float] | None
 
 #: A migration: (VM, machine, variant)
-Move: TypeAlias = tuple[int, int, int]
+type Move = tuple[int, int, int]
 
 
 @dataclass(frozen=True)
@@ -162,7 +161,7 @@ class Cluster:
     budget_of: Mapping[str, str] = field(default_factory=dict)  # VM id -> its disruption budget
     budget_limits: Mapping[str, int] = field(default_factory=dict)  # budget -> how many VMs may move at once
     waiting: tuple[Waiting, ...] = ()
-    with_placeholders: "Cluster | None" = None  # the same cluster with its waiting VMs on placeholders: `pending.py`
+    with_placeholders: Cluster | None = None  # the same cluster with its waiting VMs on placeholders: `pending.py`
     priority_levels: tuple[PriorityLevel, ...] = field(default=(), compare=False)  # of placeholders; highest first
     notes: tuple[Note, ...] = ()  # what its reader has left out or assumed
     disks: Mapping[str, int] = field(default_factory=dict)  # VM id -> GiB of disks that a migration may have to copy
@@ -334,7 +333,7 @@ class Cluster:
         """Return a placement [M] as VM id -> machine id."""
         return {vm_id: self.pm_ids[pm] for vm_id, pm in zip(self.vm_ids, bin_of.tolist(), strict=True)}
 
-    def subcluster(self, pms: IntArray | LongArray, vms: LongArray | None = None) -> "Cluster":
+    def subcluster(self, pms: IntArray | LongArray, vms: LongArray | None = None) -> Cluster:
         """Return these machines and their VMs as a cluster without waiting VMs. It keeps the same typical pods."""
         new_index = np.full(self.n_pms, -1, np.int32)
         new_index[pms] = np.arange(len(pms))
@@ -371,17 +370,17 @@ class Cluster:
             pending_affinities=(),
         )
 
-    def truncated(self, max_vms: int) -> "Cluster":
+    def truncated(self, max_vms: int) -> Cluster:
         """Return as many of the first machines as hold at most `max_vms` VMs together."""
         if self.n_vms <= max_vms:
             return self
         return self.subcluster(np.flatnonzero(np.bincount(self.bin_of).cumsum() <= max_vms))
 
-    def with_placement(self, bin_of: IntArray, variant_of: IntArray) -> "Cluster":
+    def with_placement(self, bin_of: IntArray, variant_of: IntArray) -> Cluster:
         """Return the same cluster with its VMs placed as given, [M] each. The caller must ensure that they fit."""
         return replace(self, bin_of=bin_of.astype(np.int32), variant_of=variant_of.astype(np.int32))
 
-    def after_moves(self, moves: Iterable[Move]) -> "Cluster":
+    def after_moves(self, moves: Iterable[Move]) -> Cluster:
         """Return the cluster after these moves, which must be legal."""
         bin_of = self.bin_of.copy()
         variant_of = self.variant_of.copy()

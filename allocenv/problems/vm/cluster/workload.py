@@ -6,7 +6,7 @@ Fragmentation", USENIX ATC 2023, section 3. In a cluster without GPUs, cores tak
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import numpy as np
 
@@ -24,7 +24,7 @@ class PodSize(NamedTuple):
 
 
 #: The typical sizes in ascending order, each with the number of pods that it stands for.
-Workload: TypeAlias = tuple[tuple[PodSize, int], ...]
+type Workload = tuple[tuple[PodSize, int], ...]
 
 
 def commonest_sizes(counts: Mapping[PodSize, int]) -> Workload:

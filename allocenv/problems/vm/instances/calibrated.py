@@ -178,7 +178,7 @@ def _churn_to_target(
         n_attempts: how often to try.
         rng: the random generator.
     """
-    open_cells = np.ix_(machines.is_open, machines.cpu_rows)
+    open_cells = np.flatnonzero(machines.is_open)[:, None], machines.cpu_rows
     target_free = round((1 - churn.utilisation) * int(machines.free[open_cells].sum()))
 
     # The entries of the flattened `free` that each VM takes, [M, R], and the amounts

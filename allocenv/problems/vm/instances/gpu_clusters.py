@@ -119,7 +119,7 @@ def _fill_cluster(n_nodes: int, rng: np.random.Generator) -> _FullCluster:
     sizes = _sample_pod_sizes(nodes, rng)
 
     frequencies = rng.dirichlet(np.ones(len(sizes)))
-    n_arrivals = OVERSUBSCRIPTION * nodes[:, GPU].sum() / max(frequencies @ sizes[:, GPU], 0.1 * WHOLE_GPU)
+    n_arrivals = OVERSUBSCRIPTION * nodes[:, GPU].sum() / max(float(frequencies @ sizes[:, GPU]), 0.1 * WHOLE_GPU)
     shapes = rng.choice(len(sizes), int(n_arrivals), p=frequencies)
     first_nodes = rng.integers(n_nodes, size=len(shapes))
 

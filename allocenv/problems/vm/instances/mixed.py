@@ -46,7 +46,7 @@ class MixedSource:
 
     @property
     def max_dims(self) -> Dimensions:
-        largest = Dimensions._make(map(max, *(source.max_dims for source in self.sources)))
+        largest = Dimensions._make(map(max, *(source.max_dims for source in self.sources), strict=True))
         return largest._replace(resources=N_ROWS, variants=comb(MAX_GPUS, MAX_NODES))
 
     def sample_instance(self, rng: np.random.Generator) -> Cluster:

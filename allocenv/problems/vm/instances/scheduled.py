@@ -91,13 +91,13 @@ class ScheduledSource:
 
 def _sample_sizes(n_pms: int, rng: np.random.Generator) -> tuple[Cluster, IntArray]:
     """Return a cluster without VMs, and a pool in which each of its shapes is as frequent as among the arrivals."""
-    n_nodes = rng.choice(NODE_COUNTS)
+    n_nodes = int(rng.choice(NODE_COUNTS))
     node_chunks = np.exp(rng.uniform(*np.log(NODE_CHUNKS)))
     shape_nodes, vm_chunks = _sample_shapes(n_nodes, node_chunks, rng)
     n_shapes = len(shape_nodes)
 
     vm_cores = CHUNK_CORES * vm_chunks
-    vm_gib = vm_cores * rng.choice((GIB_PER_CORE[0], rng.choice(GIB_PER_CORE)), n_shapes)
+    vm_gib = vm_cores * rng.choice((GIB_PER_CORE[0], int(rng.choice(GIB_PER_CORE))), n_shapes)
 
     rarity = shape_nodes * vm_cores ** rng.uniform(*RARITY_EXPONENTS)
     frequencies = rng.dirichlet(np.full(n_shapes, POPULARITY_CONCENTRATION)) / rarity

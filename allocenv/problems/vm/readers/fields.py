@@ -29,7 +29,7 @@ class Field:
     __slots__ = ("keys", "parent", "source", "value")
     separator = "."  # between the location of this value and the name of a member
 
-    def __init__(self, source: str, keys: tuple[str | int, ...], value: Any, parent: "Field | None" = None) -> None:
+    def __init__(self, source: str, keys: tuple[str | int, ...], value: Any, parent: Field | None = None) -> None:
         self.source = source
         self.keys = keys
         self.value = value
@@ -58,7 +58,7 @@ class Field:
 
     # --- Members ---
 
-    def find(self, *keys: str) -> "Field | None":
+    def find(self, *keys: str) -> Field | None:
         """Return the member, or None if it is missing."""
         value = self.value
         for key in keys:
@@ -69,7 +69,7 @@ class Field:
                 return None
         return Field(self.source, keys, value, self)
 
-    def require(self, *keys: str) -> "Field":
+    def require(self, *keys: str) -> Field:
         """Return the member, which must be present."""
         member = self.find(*keys)
         if member is not None:
@@ -83,7 +83,7 @@ class Field:
         actual = "null" if keys[0] in parent.value else "nothing"
         raise InputError(self.source, f"{parent.location}.{keys[0]}", actual, "this field to be there")
 
-    def members(self, *keys: str) -> "dict[str, Field]":
+    def members(self, *keys: str) -> dict[str, Field]:
         """Return an object's non-null members; empty if the object is missing."""
         parent = self.find(*keys)
         if parent is None:
@@ -94,7 +94,7 @@ class Field:
             key: Field(self.source, (key,), value, parent) for key, value in parent.value.items() if value is not None
         }
 
-    def elements(self, *keys: str) -> "list[Field]":
+    def elements(self, *keys: str) -> list[Field]:
         """Return the elements of a list; empty if the list is missing."""
         parent = self.find(*keys)
         if parent is None:

@@ -12,7 +12,7 @@ which halves the parsing time. It is one of:
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, NoReturn, TypeAlias, TypedDict, TypeVar
+from typing import Any, NoReturn, TypedDict
 
 import numpy as np
 from msgspec import DecodeError, Raw
@@ -26,8 +26,7 @@ from allocenv.utils.files.io import decode_text, read_content
 from allocenv.utils.files.numbers import with_plain_numbers
 from allocenv.utils.files.tables import read_table, read_table_content
 
-T = TypeVar("T")
-Schema: TypeAlias = "Mapping[str, Schema] | Sequence[Schema] | type[Raw] | None"
+type Schema = Mapping[str, Schema] | Sequence[Schema] | type[Raw] | None
 
 
 def read_json(
@@ -50,7 +49,7 @@ def read_json(
     if schema is not None:
         try:
             return Field(source, ("document",), decode(content, type=_msgspec_type(schema)))
-        except (DecodeError, ValueError, RecursionError):
+        except DecodeError, ValueError, RecursionError:
             pass  # the plain parser and the methods of Field give better messages
 
     text = decode_text(source, content) if isinstance(content, bytes) else content
@@ -81,19 +80,19 @@ def parse_elements(raw_list: Field, schema: Schema) -> Iterator[Field]:
         else:
             try:
                 value = decoder.decode(element.value)
-            except (DecodeError, ValueError, RecursionError):
+            except DecodeError, ValueError, RecursionError:
                 value = read_json(raw_list.source, bytes(element.value), schema).value
         yield Field(raw_list.source, (i,), value, raw_list)
 
 
-def memoized(parse: Callable[[Field], T]) -> Callable[[Field], T]:
+def memoized[T](parse: Callable[[Field], T]) -> Callable[[Field], T]:
     """Return a version of `parse` that parses equal values only once. Most VMs and pods are near-copies."""
     cache: dict[bytes, T] = {}
 
     def parse_once(field: Field) -> T:
         try:
             key = encode(field.value)
-        except (OverflowError, ValueError, RecursionError):  # a huge number, or invalid Unicode
+        except OverflowError, ValueError, RecursionError:  # a huge number, or invalid Unicode
             return parse(field)
 
         if key not in cache:

@@ -85,7 +85,7 @@ class _Size(NamedTuple):
     cpu: int  # millicores
     memory: int  # MiB
 
-    def per_node(self, n_nodes: int) -> "_Size":
+    def per_node(self, n_nodes: int) -> _Size:
         """Return one of `n_nodes` equal parts, rounded up."""
         return _Size(-(-self.cpu // n_nodes), -(-self.memory // n_nodes))
 

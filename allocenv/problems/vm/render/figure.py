@@ -233,7 +233,7 @@ def _draw_free_amounts(axes: "Axes", grid: MachineGrid, view: FragmentationView,
     draw_boxes(axes, x, y, 1, height, facecolor=colours)
 
     if view.after.size <= MAX_LABELLED_COLUMNS:
-        line_height = LINE_HEIGHT * max(grid.capacity.max(), 1)
+        line_height = LINE_HEIGHT * max(float(grid.capacity.max()), 1)
         for i in np.flatnonzero(height >= line_height):
             label = f"{height[i] / view.unit:.3g}" + ("\nfree" if height[i] >= 2.5 * line_height else "")
             style = {"color": "white" if colours[i] == GAINED else DARK, "fontsize": 8.5, "ha": "center", "va": "top"}

@@ -81,7 +81,7 @@ class Objective:
     pending: bool = False  # place waiting VMs by priority; this excludes the other fields
 
     @classmethod
-    def parse(cls, text: str) -> "Objective":
+    def parse(cls, text: str) -> Objective:
         """Parse `cpu:16`, `cpu:64x2` (two NUMA nodes), `fill`, `empty`, `balance`, `pending` or `0.7*cpu:16 + empty`.
 
         Raises:

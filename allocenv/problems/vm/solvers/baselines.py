@@ -268,7 +268,7 @@ def _objective_for_part(cluster: Cluster, part: Cluster, weights: CompiledObject
     free_fractions = []
     for term in range(len(weights.term_weight)):
         rows = term_rows(weights, term)
-        free_fractions.append(part_free[rows].sum() / max(cluster_free[rows].sum(), 1))
+        free_fractions.append(part_free[rows].sum() / max(int(cluster_free[rows].sum()), 1))
 
     empty_weight = weights.empty_weight * int(part.active.sum()) / max(int(cluster.active.sum()), 1)
     return weights._replace(term_weight=weights.term_weight * free_fractions, empty_weight=empty_weight, goal=-np.inf)

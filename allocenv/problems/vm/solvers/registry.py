@@ -3,7 +3,6 @@
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from typing import TypeAlias
 
 import numpy as np
 
@@ -42,8 +41,8 @@ PMS_PER_BALANCED_PART = 125
 
 
 #: Returns legal moves (VM, machine, variant), [n, 3].
-Search: TypeAlias = Callable[[VMRescheduling, Cluster, SolverOptions], IntArray]
-Baseline: TypeAlias = Callable[[Cluster, CompiledObjective, int, float, np.random.Generator], IntArray]
+type Search = Callable[[VMRescheduling, Cluster, SolverOptions], IntArray]
+type Baseline = Callable[[Cluster, CompiledObjective, int, float, np.random.Generator], IntArray]
 
 
 def as_solver(name: str, search: Search) -> Solver:

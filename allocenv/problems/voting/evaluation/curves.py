@@ -62,7 +62,7 @@ class Curve(NamedTuple):
         segment = slice(max(reaching[0] - 1, 0), reaching[0] + 1)
         return float(np.exp(np.interp(accuracy, self.accuracy[segment], np.log(self.tokens[segment]))))
 
-    def token_ratio(self, baseline: "Curve") -> float:
+    def token_ratio(self, baseline: Curve) -> float:
         """Return the tokens needed for the baseline's accuracy at `TARGET_BUDGET`, as a fraction of the baseline's."""
         target = BUDGETS.index(TARGET_BUDGET)
         return self.tokens_for(baseline.accuracy[target]) / float(baseline.tokens[target])

@@ -34,11 +34,11 @@ class Samples(NamedTuple):
         """The tokens of a mean sample, where all questions weigh the same. Budgets and prices use it as their unit."""
         return float(np.mean(self.tokens.sum(axis=1) / self.n_samples))
 
-    def select(self, questions: LongArray) -> "Samples":
+    def select(self, questions: LongArray) -> Samples:
         """Return the samples of these questions."""
         return Samples._make(array[questions] for array in self)
 
-    def shuffled(self, rng: np.random.Generator, max_samples: int) -> "Samples":
+    def shuffled(self, rng: np.random.Generator, max_samples: int) -> Samples:
         """Return at most `max_samples` samples of each question, drawn without replacement."""
         positions = np.arange(self.answers.shape[1])
         sort_keys = rng.random(self.answers.shape)
@@ -53,7 +53,7 @@ class Samples(NamedTuple):
             n_samples=np.minimum(self.n_samples, max_samples),
         )
 
-    def drawn_anew(self, rng: np.random.Generator, n_kept: IntArray) -> "Samples":
+    def drawn_anew(self, rng: np.random.Generator, n_kept: IntArray) -> Samples:
         """Return other samples after each question's first `n_kept` [Q]: random ones of its own, with other lengths."""
         positions = np.arange(self.answers.shape[1])
         is_new = (positions >= n_kept[:, None]) & (positions < self.n_samples[:, None])
@@ -78,7 +78,7 @@ class Recording(NamedTuple):
     has_scores: bool
     has_labels: bool  # otherwise the majority answer of all of a question's samples counts as correct
 
-    def select(self, questions: LongArray) -> "Recording":
+    def select(self, questions: LongArray) -> Recording:
         """Return the recording of these questions."""
         return self._replace(samples=self.samples.select(questions), question_keys=self.question_keys[questions])
 

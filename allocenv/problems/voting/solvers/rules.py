@@ -8,14 +8,14 @@ Rules with a `price` estimate the log of a sample's gain, and stop once that is 
 """
 
 from collections.abc import Callable
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import numpy as np
 
 from allocenv.core import Array
 from allocenv.problems.voting.tally import Tally
 
-Rule: TypeAlias = Callable[[Tally], Array]
+type Rule = Callable[[Tally], Array]
 
 FIRST = np.inf  # the priority of a question without samples
 STOP = -np.inf

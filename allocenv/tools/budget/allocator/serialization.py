@@ -7,7 +7,7 @@ import zlib
 from collections.abc import Mapping
 from io import BytesIO
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 
@@ -16,7 +16,7 @@ from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.files.io import unreadable, write_atomically
 from allocenv.utils.migrations import Format
 
-SavedState: TypeAlias = dict[str, Array | str]
+type SavedState = dict[str, Array | str]
 
 STATE_FILE = "allocator.npz"  # the file name used in checkpoints
 TEXT_PREFIX = "text:"  # marks NPZ entries that hold a string as UTF-8 bytes

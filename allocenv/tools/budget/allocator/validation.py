@@ -107,7 +107,7 @@ def _label_numbers(name: str, labels: ArrayLike, n_prompts: int) -> IntArray:
 def _as_vector(name: str, values: ArrayLike, kinds: str, description: str) -> Array:
     try:
         array = values if isinstance(values, np.ndarray) else np.array(_as_list(values))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         array = None
 
     if array is None or array.ndim != 1 or (len(array) > 0 and array.dtype.kind not in kinds):

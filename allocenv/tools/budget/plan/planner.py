@@ -97,5 +97,5 @@ def _least_visited(ids: list[str], n_visits: LongArray, n_prompts: int) -> LongA
     A fixed shuffle of the ids decides which of the tied ones are left out, since a table is often sorted by source.
     """
     shuffled = np.random.default_rng(SHUFFLE_SEED).permutation(sorted(range(len(ids)), key=ids.__getitem__))
-    chosen = np.sort(shuffled[np.argsort(n_visits[shuffled], kind="stable")[:n_prompts]])
+    chosen: LongArray = np.sort(shuffled[np.argsort(n_visits[shuffled], kind="stable")[:n_prompts]])
     return chosen[np.argsort(n_visits[chosen], kind="stable")]

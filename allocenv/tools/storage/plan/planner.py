@@ -47,7 +47,7 @@ class Latency(NamedTuple):
     cache_written_gb: float = 0.0
 
     @classmethod
-    def mean(cls, parts: "Sequence[Latency]") -> "Latency":
+    def mean(cls, parts: Sequence[Latency]) -> Latency:
         """Return the latency over parts of equal length. The slow device has to keep up in each of them."""
         return cls(
             usual=fmean(part.usual for part in parts),
@@ -66,11 +66,11 @@ class Latency(NamedTuple):
         """The mean of both latencies, by which settings are ranked."""
         return (self.usual + self.waiting) / 2
 
-    def beats(self, other: "Latency") -> bool:
+    def beats(self, other: Latency) -> bool:
         """Return whether this latency is lower than `other` by more than noise, without overloading the slow device."""
         return self.usual < (1 - TIE_TOLERANCE) * other.usual and not self.overloaded
 
-    def is_no_worse_than(self, *others: "Latency") -> bool:
+    def is_no_worse_than(self, *others: Latency) -> bool:
         """Return whether neither `usual` nor `waiting` is higher than in any of `others`."""
         return all(self.usual <= other.usual and self.waiting <= other.waiting for other in others)
 

@@ -8,7 +8,7 @@ lvmcache(7); OpenZFS, zfs(4) and zfsprops(7).
 """
 
 from itertools import product
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from allocenv.problems.storage.simulator.trace import PAGE_BYTES
 from allocenv.tools.storage.plan.cache_admission import AdmissionRule
@@ -28,8 +28,8 @@ class Option(NamedTuple):
     effects: tuple[tuple[str, int], ...]  # see `_option`
 
 
-Knob: TypeAlias = tuple[Option, ...]
-Setting: TypeAlias = tuple[Option, ...]
+type Knob = tuple[Option, ...]
+type Setting = tuple[Option, ...]
 
 
 class Stack(NamedTuple):

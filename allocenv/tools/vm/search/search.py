@@ -98,7 +98,7 @@ class PortfolioSearch:
 
         return SearchOutcome(replace(result, seconds=clock.now() - start_time), transfers)
 
-    def heuristics_only(self, problem: VMRescheduling) -> "PortfolioSearch":
+    def heuristics_only(self, problem: VMRescheduling) -> PortfolioSearch:
         """Return the search with only its quick solvers, which end by themselves, if it has any."""
         heuristics = {name: spec for name, spec in self._portfolio(problem).items() if spec.role == "quick"}
         return replace(self, solvers=heuristics) if heuristics else self

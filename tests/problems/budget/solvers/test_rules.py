@@ -123,7 +123,9 @@ def test_greedy_finds_the_optimum_of_the_published_dynamic_program(sixteenths, n
     counts = solve_knapsack(rates, n_extra)
 
     assert counts.sum() == n_extra
-    assert sum(map(published_objective, rates, counts)) == pytest.approx(published_optimum(rates, n_extra), abs=1e-12)
+    assert sum(map(published_objective, rates, counts, strict=True)) == pytest.approx(
+        published_optimum(rates, n_extra), abs=1e-12
+    )
 
 
 @given(st.lists(st.sampled_from([UNKNOWN, 0, 1 / 16, 0.5, 1]), min_size=1, max_size=40), st.integers(2, 128))

@@ -6,12 +6,12 @@ import io
 import lzma
 import tarfile
 import zipfile
+from compression import zstd
 
 import pytest
 
 from allocenv.problems.storage.readers import read_trace
 from allocenv.utils.errors import InputError
-from allocenv.utils.files.compressed import zstd
 
 FIU = b"10000000241000 77 worker 9920 8 R 8 0 00\n10000050490000 77 worker 5056 8 W 8 0 01\n"
 
@@ -42,7 +42,7 @@ PACKED_TRACES = {
     "tar.gz": gzip.compress(as_tar(WITH_COMPANIONS)),
     "tar.bz2": bz2.compress(as_tar({"day1": FIU})),
     "tar.xz": lzma.compress(as_tar({"day1": FIU})),
-    "tar.zst": zstd().compress(as_tar({"day1": FIU})),
+    "tar.zst": zstd.compress(as_tar({"day1": FIU})),
     "gz.tar": as_tar({"day1.gz": gzip.compress(FIU)}),
     "zip": as_zip(WITH_COMPANIONS),
 }

@@ -17,7 +17,7 @@ def play(problem, name, seed):
     return replay(problem, cluster, solution.actions)
 
 
-@pytest.mark.parametrize("objective", ["cpu:16", "cpu:32"])
+@pytest.mark.parametrize("objective", ["cpu:16", "cpu:32", "cpu:16+empty"])
 def test_it_beats_greedy_by_legal_moves(objective):
     problem = VMRescheduling(n_pms=40, max_moves=10, objective=objective)
     plans = [play(problem, "look_ahead", seed) for seed in range(5)]
@@ -32,7 +32,7 @@ def test_its_plan_ends_with_the_last_move_that_pays():
     assert len(play(VMRescheduling(n_pms=6, move_price=10.0), "look_ahead", 0).rewards) == 0
 
 
-@pytest.mark.parametrize("objective", ["empty", "balance", "pending", "cpu:64x2", "cpu:16+empty", "cpu:16+balance"])
+@pytest.mark.parametrize("objective", ["empty", "balance", "pending", "cpu:16+balance"])
 def test_it_is_not_offered_for_objectives_that_it_ignores(objective):
     assert "look_ahead" not in solvers_of(VMRescheduling(n_pms=6, objective=objective))
 

@@ -3,12 +3,11 @@
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import wraps
-from typing import Any, Concatenate, NamedTuple, ParamSpec, TypeVar
+from typing import Any, Concatenate, NamedTuple, ParamSpec
 
 from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.kubernetes.labels import KNOWN_ANNOTATIONS, MIRROR_POD
 
-T = TypeVar("T")
 P = ParamSpec("P")
 
 ObjectsByKind = Mapping[str, Sequence[Field]]  # a kind that the file lacks has an empty list
@@ -119,7 +118,7 @@ class Pod:
         return self.template.namespace
 
 
-def per_template(function: Callable[Concatenate[Pod, P], T]) -> Callable[Concatenate[Pod, P], T]:
+def per_template[**P, T](function: Callable[Concatenate[Pod, P], T]) -> Callable[Concatenate[Pod, P], T]:
     """Cache a function of a pod in its template. The result must not depend on the pod's name or node."""
 
     @wraps(function)

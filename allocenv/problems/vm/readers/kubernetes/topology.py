@@ -5,13 +5,10 @@ A *topology key* is a node label, such as the zone. The nodes with the same valu
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TypeVar
 
 from allocenv.problems.vm.readers.kubernetes.objects import Node, Pod, Template
 from allocenv.problems.vm.readers.kubernetes.pod_rules import AffinityTerm
 from allocenv.problems.vm.readers.kubernetes.selectors import Selector, selects
-
-Rule = TypeVar("Rule")
 
 NODE_KEY = ""  # a pseudo topology key under which each node is its own domain
 
@@ -43,7 +40,7 @@ class Topology:
 
     # --- Pods ---
 
-    def pods_by_rule(self, rules_of: Callable[[Template], Iterable[Rule]]) -> dict[Rule, list[Pod]]:
+    def pods_by_rule[Rule](self, rules_of: Callable[[Template], Iterable[Rule]]) -> dict[Rule, list[Pod]]:
         """Return each distinct rule that `rules_of` finds in any template, with the pods that have it."""
         subjects = defaultdict[Rule, list[Pod]](list)
         for template, replicas in self._by_template.items():

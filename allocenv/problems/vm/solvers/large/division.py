@@ -72,7 +72,7 @@ class Divider:
         """Return the parts of a division, [N]. Some may be empty."""
         pms = indices_by_label(part_of, self.n_parts)
         vms = indices_by_label(part_of[self.cluster.bin_of], self.n_parts)
-        return list(map(Part, pms, vms))
+        return list(map(Part, pms, vms, strict=True))
 
     def cut_out(self, part: Part) -> Cluster:
         """Return the part as a cluster of its own.

@@ -93,7 +93,7 @@ class Packing:
         """The migrations so far, in a legal order."""
         return self._committed_moves + self._open_moves
 
-    def copy(self) -> "Packing":
+    def copy(self) -> Packing:
         """Return a packing that can change independently. The random generators are shared."""
         other = copy(self)
         other.start = copy_layout(self.start)

@@ -164,7 +164,7 @@ class _Draft(NamedTuple):
     is_closed: BoolArray  # [N]  the machine is empty and must stay so
     emptied: list[int]  # the closed machines that this plan has emptied
 
-    def copy(self) -> "_Draft":
+    def copy(self) -> _Draft:
         return _Draft(self.packing.copy(), self.is_closed.copy(), self.emptied.copy())
 
 
