@@ -69,7 +69,8 @@ def python_facts(name):
         return
     yield f"python {name}"
 
-    if not (inspect.isroutine(value) or inspect.isclass(value)) or not str(value.__module__).startswith("allocenv"):
+    is_called = (inspect.isroutine(value) and callable(value)) or inspect.isclass(value)
+    if not is_called or not str(value.__module__).startswith("allocenv"):
         return
     if inspect.isclass(value) and issubclass(value, (Exception, int)):  # their signatures are Python's own
         return
