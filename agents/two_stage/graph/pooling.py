@@ -80,10 +80,14 @@ def as_indices(array: Array | Tensor, like: Tensor) -> Tensor:
 
 
 def _validate_indices(edges: Edges, n_receivers: int, n_senders: int) -> None:
-    """The kernel would write beyond its arrays if a network mixed up two types of node."""
+    """The kernel would go beyond its arrays if a network mixed up two types of node, or a user had damaged a graph."""
     if torch.compiler.is_exporting():
         return
-    if edges.receivers.max(initial=-1) >= n_receivers or edges.senders.max(initial=-1) >= n_senders:
+    if len({column.shape for column in edges[1:]}) > 1:
+        raise ValueError("Expected a receiver, a sender, a weight and a label for each edge.")
+
+    has_negative = any(column.min(initial=0) < 0 for column in (edges.receivers, edges.senders, edges.labels))
+    if has_negative or edges.receivers.max(initial=-1) >= n_receivers or edges.senders.max(initial=-1) >= n_senders:
         raise IndexError(f"These edges do not run from {n_senders} senders to {n_receivers} receivers.")
 
 
