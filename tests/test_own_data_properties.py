@@ -399,7 +399,7 @@ def test_a_quick_look_replaces_nothing_and_compare_shows_the_largest_evaluation(
         allocenv.evaluate(run, save=True)
 
         assert saved.read_bytes() == content
-        assert len(list(saved.parents[1].iterdir())) == 3
+        assert len(list(saved.parents[1].iterdir())) == 2  # the full evaluation is reused
         assert re.findall(r"on (\d+) instances? of", succeeds("compare", "runs")) == ["2"]
         assert "on 1 instance of" in succeeds("compare", quick_look.folder)
 

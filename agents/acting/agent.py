@@ -55,6 +55,9 @@ class Agent(ABC):
     #: The checkpoint that the weights were read from; None unless the agent comes from a run folder.
     checkpoint: CheckpointInfo | None = None
 
+    #: Whether that is the checkpoint which its run gives by default: the last one, or a clearly better one.
+    stands_for_run: bool = False
+
     #: Whether an evaluation shows it as the start from which another agent was fine-tuned.
     is_initial = False
     #: How the agent was trained; None for a function, or a model from elsewhere.

@@ -1,5 +1,6 @@
 """Reading and writing TOML."""
 
+import os
 import tomllib
 from collections.abc import Mapping
 from pathlib import Path
@@ -51,7 +52,7 @@ def format_value(value: object) -> str:
         entries = [f"{format_value(key)} = {format_value(item)}" for key, item in value.items()]
         return "{" + ", ".join(entries) + "}"
 
-    line = tomli_w.dumps({"value": value})
+    line = tomli_w.dumps({"value": os.fspath(value) if isinstance(value, os.PathLike) else value})
     return line.removeprefix("value = ").rstrip("\n")
 
 

@@ -77,8 +77,7 @@ def _connect(ray: ModuleType, address: str | None, cpus: int | None) -> None:
     try:
         ray.init(address=address or "local", log_to_driver=False, logging_level=logging.ERROR, **local_options)
     except ConnectionError as error:
-        hint = "one that asks for a token needs RAY_AUTH_MODE=token"
-        raise ArgumentError(f"`address`: no Ray cluster answers at {address} ({hint}): {error}") from None
+        raise ArgumentError(f"`address`: no Ray cluster answers at {address or 'this machine'}: {error}") from None
 
 
 @contextmanager

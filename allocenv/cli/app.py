@@ -31,8 +31,9 @@ GROUP_EPILOG = "For the details and options of a command, add --help after its n
 
 #: A keyword argument in the message of an `ArgumentError`, such as `out` or `engine='ray'`.
 _KEYWORD_ARGUMENT = re.compile(
-    r"`(?P<name>address|against|agents?|beam|budget|compare|engine|export|leaderboard|"
-    r"limit|out|processes|quick|real|reference|resume|rule|sampled|seconds|seed|seeds|tasks|validation|widen)"
+    r"`(?P<name>address|against|agents?|beam|budget|by|compare|engine|export|html|input|latex|leaderboard|limit|"
+    r"markdown|metrics|out|processes|quick|real|reference|resume|rule|sampled|seconds|seed|seeds|show|steps|tasks|"
+    r"validation|widen)"
     r"(?:='(?P<value>\w+)'|(?P<is_off>=False))?`"
 )
 

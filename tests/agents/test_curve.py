@@ -9,6 +9,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 from matplotlib import pyplot
+from matplotlib.collections import PolyCollection
 from matplotlib.figure import Figure
 
 import allocenv
@@ -221,7 +222,7 @@ def test_the_band_of_several_seeds_is_their_range(tiny, tmp_path):
     figure = allocenv.plot_curves(tmp_path)
     pyplot.close(figure)
 
-    (band,) = figure.axes[0].collections
+    (band,) = (each for each in figure.axes[0].collections if isinstance(each, PolyCollection))
     assert set(band.get_paths()[0].vertices[:, 1]) == {0.2, 0.7}
 
 

@@ -46,7 +46,7 @@ def test_a_run_is_evaluated_with_its_parameters_and_the_users(train_run, succeed
     results = read_results(Path("out"))
     assert results.params == {"n_pms": "3", "max_moves": "2", "objective": "cpu:8"}
     assert results.kinds == {"mine": "yours", "greedy": "naive"}
-    assert "mine: these are the initial weights" in out
+    assert "mine plays with its initial weights" in out
 
 
 @pytest.mark.slow

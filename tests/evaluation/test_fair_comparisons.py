@@ -106,7 +106,7 @@ def test_the_report_and_the_users_files_are_enough_to_repeat_a_run_that_was_made
     succeeds("compare", "runs")
 
     page = Path("out/report.html").read_text(encoding="utf-8")
-    commands = re.findall("<code>(.*?)</code>", re.search("to repeat it</dt>(.*?)</dd>", page, re.DOTALL)[1])
+    commands = re.findall("<code>(.*?)</code>", re.search('class="commands">(.*?)</div>', page, re.DOTALL)[1])
     assert "my_idea.py, my_weights.py" in page
     assert "WEIGHT" not in page
     assert not list(run.rglob("*.py"))
@@ -118,8 +118,8 @@ def test_the_report_and_the_users_files_are_enough_to_repeat_a_run_that_was_made
     for command in commands:
         succeeds(*shlex.split(html.unescape(command))[1:])
 
-    assert len(commands) == 2
-    assert_same_weights(run, next(Path("runs").rglob("run.json")).parent)
+    assert [command.split()[1] for command in commands] == ["train", "train", "evaluate"]
+    assert_same_weights(run, next(Path().rglob("run.json")).parent)
 
 
 @pytest.mark.parametrize("decays", [True, False])

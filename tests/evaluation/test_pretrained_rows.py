@@ -158,7 +158,7 @@ def test_a_run_is_compared_with_the_pretrained_agent_from_which_it_started(fine_
 def test_a_run_that_began_before_the_agent_was_replaced_resumes_and_has_no_start_in_tables(fine_tuned_run, tmp_path):
     run = shutil.copytree(fine_tuned_run, tmp_path / "run")
     manifest = json.loads((run / "run.json").read_text())
-    manifest["sessions"][0]["versions"]["allocenv"] = "0.16.0"
+    manifest["pretrained_weights"] = "0123456789abcdef"
     del manifest["checksum"]
     (run / "run.json").write_text(json.dumps(manifest))
     assert start_row(run) == ""

@@ -110,7 +110,8 @@ def test_the_command_prints_one_table_and_its_report_opens_with_that(runs, succe
 
     unfolded = re.sub(r"<details.*?</details>", "", Path("out/report.html").read_text("utf-8"), flags=re.S)
     _, *sections = re.findall(r"<section.*?</section>", unfolded, re.S)
-    assert [(section.count("<svg"), section.count("<img")) for section in sections] == [(1, 0)] + [(0, 1)] * 4
+    assert [section.count("<svg") for section in sections] == [4, 0, 0, 0, 0]  # a curve of each problem
+    assert ["<img" in section for section in sections] == [False, True, True, True, True]
 
 
 def test_baselines_that_are_named_get_a_table_for_each_problem(runs, succeeds):
@@ -193,8 +194,8 @@ def test_all_problems_share_the_same_workers(runs, monkeypatch):
     alone, shared = (allocenv.evaluate(folders, **QUICK, processes=processes) for processes in (1, 2))
 
     assert len(pools) == 1
-    for name in alone.problems:
-        assert [row.objective for row in shared[name].rows] == [row.objective for row in alone[name].rows]
+    for name, results in alone.problems.items():
+        assert [row.objective for row in shared.problems[name].rows] == [row.objective for row in results.rows]
 
 
 # Pictures

@@ -3,6 +3,7 @@
 import os
 import pickle
 import re
+import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -95,6 +96,8 @@ def test_all_figures_are_those_of_the_chosen_checkpoint_and_not_of_the_last(monk
     assert last.score.item() < 0 < result.evaluations[SHOP].to_pandas().score["cma_es"]
     assert run.rank.cost < 3 * N_PURCHASES  # the cost of random play
     assert read_scalars(run.folder, BEST_SCORE_TAG)[-1].value == pytest.approx(run.validation.score)
+
+    shutil.rmtree(result.evaluations[SHOP].folder)  # so that `compare` shows the validation
     assert f" {run.validation.objective:.2f} " in succeeds("compare", run.folder)
 
 

@@ -1,6 +1,5 @@
 """The commands that repeat an evaluation: they train each agent into a new folder, and then evaluate those folders."""
 
-import os
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -34,11 +33,10 @@ def evaluate_command(
         options: the values of the command's options by name. Those that are None or False are left out.
     """
     agents = {row: runs for row, runs in groups.items() if not runs[0].is_initial}
-    are_runs = all(agent.checkpoint and agent.checkpoint.is_best for runs in agents.values() for agent in runs)
+    are_runs = all(agent.stands_for_run for runs in agents.values() for agent in runs)
     are_words = _is_plain([*params.values(), *options.values()]) and None not in params.values()
-    if not (are_runs and are_words and isinstance(subject.problem, str)) or isinstance(
-        options["instances"], list | tuple
-    ):
+    has_listed_instances = isinstance(options["instances"], list | tuple)
+    if not (are_runs and are_words and isinstance(subject.problem, str)) or has_listed_instances:
         return ""
 
     named_rows = [row for row, runs in agents.items() if any(runs[0] is run for run in subject.runs.values())]
@@ -48,13 +46,11 @@ def evaluate_command(
 
     for name, value in options.items():
         if value is not None and value is not False:
-            text = (
-                ",".join(value) if isinstance(value, list | tuple) else value if isinstance(value, Path) else str(value)
-            )
+            joined = ",".join(value) if isinstance(value, list | tuple) else value
+            text = joined if isinstance(joined, Path) else str(joined)
             words += [f"--{name.replace('_', '-')}", *([] if value is True else [text])]
 
-    given = {name: os.fspath(value) if isinstance(value, Path) else value for name, value in params.items()}
-    words += [word for assignment in format_assignments(given) for word in ("--set", assignment)]
+    words += [word for assignment in format_assignments(params) for word in ("--set", assignment)]
     return without_temporary_folders(command_line(*program_words(), "evaluate", *words))
 
 

@@ -64,9 +64,9 @@ def test_the_advice_on_one_refused_run_spares_the_others(cli):
     assert cli(*COMMAND)[0] == 0
 
 
-def test_the_suggested_evaluation_leaves_out_older_runs(succeeds):
+def test_the_suggested_report_leaves_out_older_runs(succeeds):
     train(seed=7)
 
-    arguments = succeeds(*COMMAND).partition("allocenv evaluate ")[2].split()
+    arguments = succeeds(*COMMAND).partition("allocenv compare ")[2].split()
 
-    assert [Path(argument).name for argument in arguments] == ["cma_es-seed0", "cma_es-seed1"]
+    assert "cma_es (2 seeds" in succeeds("compare", *arguments)

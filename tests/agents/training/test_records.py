@@ -73,4 +73,4 @@ def test_the_command_on_a_card_gives_the_config_of_its_run(cli):
 
     config = RunConfig.load(name, parse_assignments(options[1::2]), int(seed))
 
-    assert config.recipe == RunConfig.from_dict(card["config"]).recipe
+    assert config.recipe == RunConfig.load(card["config"]).recipe

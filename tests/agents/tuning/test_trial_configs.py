@@ -1,5 +1,6 @@
 """A searched value means what it means in `--set`, and the same in all trials of a search."""
 
+import json
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -9,6 +10,7 @@ import pytest
 from allocenv.agents.config import ConfigError, RunConfig, format_assignments
 from allocenv.agents.config.toml import format_toml
 from allocenv.agents.engines.options import EngineOptions
+from allocenv.agents.tuning.conditions import SEARCH_FILE
 from allocenv.agents.tuning.report import read_trials
 from allocenv.agents.tuning.run import run_tuning
 from allocenv.agents.tuning.trials import with_values
@@ -68,6 +70,8 @@ def test_a_search_whose_trials_changed_only_their_own_entries_goes_on_in_that_wa
     folder = write_config("budget", {OPTIMIZER: ["adam"], "agent_params.n_epochs": [1, 3]})
     config = RunConfig.load("mine.toml")
     run_tuning(config, partial(with_values, config), "mine.toml", folder, 2, EngineOptions(), progress=False)
+    search = json.loads((folder / SEARCH_FILE).read_text())
+    (folder / SEARCH_FILE).write_text(json.dumps(search | {"defaults_follow": False}))  # as a migration writes it
 
     succeeds("tune", "mine.toml", "--trials", 3, "--no-progress")
 

@@ -8,6 +8,7 @@ import sys
 import pytest
 
 import allocenv
+from allocenv.evaluation.inputs.against import parse_against
 from allocenv.evaluation.inputs.setting import choose_setting
 from allocenv.evaluation.running.job import EvaluationJob, WorkerJob
 from allocenv.evaluation.running.runner import WorkItem
@@ -25,7 +26,9 @@ for task in tasks:
 
 def test_a_worker_imports_torch_only_for_its_first_agent():
     agents = {"mine": [allocenv.load("voting_two_stage")]}
-    job = EvaluationJob(choose_setting("voting", {}, "test", 1, agents), agents, "index", 1.0, seed=0, seeds=1)
+    job = EvaluationJob(
+        choose_setting("voting", {}, "test", 1, agents), agents, parse_against("index")[0], 1.0, seed=0, seeds=1
+    )
     tasks = [str(WorkItem(2, 0, 1, 0, [name], of_baselines=name == "index")) for name in ("index", "mine")]
 
     output = subprocess.check_output([sys.executable, "-c", WORKER], input=pickle.dumps((WorkerJob(job, []), tasks)))

@@ -219,7 +219,7 @@ def test_the_command_says_that_the_weights_are_untrained(succeeds):
     run = allocenv.train("budget/maskable_ppo", overrides=SHORT_TRAINING | SMALL_PARAMS["budget"], progress=False)
     first_checkpoint = min((run / "checkpoints").glob("step*"))
 
-    assert "the initial weights" in succeeds("watch", first_checkpoint)
+    assert "its initial weights" in succeeds("watch", first_checkpoint)
     assert "Caution" not in succeeds("watch", run / "checkpoints" / "last")
 
 

@@ -1,7 +1,6 @@
 """A log must be a fair sample: each generation counts once, a filter is noticed, and a prompt keeps its half."""
 
 import json
-from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -97,8 +96,7 @@ def test_a_filtered_log_gets_a_caution_and_no_advice():
 
     assert str(FILTERED_LOG) in str(results)
     assert with_weight(results.notes, Weight.OBJECTION) == [FILTERED_LOG]
-    assert recommend(results).reason
-    assert not recommend(replace(results, notes=())).reason
+    assert recommend(results).method is None
 
 
 @pytest.mark.parametrize("was_named", [True, False])
