@@ -84,6 +84,8 @@ class SetPPOParams(PPOParams, PolicyParams):  # type: ignore[misc]
 class SB3Settings(AgentSettings):
     """The settings of every agent that trains with Stable-Baselines3."""
 
+    inherits_discount = True
+
     @classmethod
     def default_settings(cls, agent_params: Any) -> dict[str, Any]:
         learning_rate = SOAP_LEARNING_RATE if agent_params.optimizer == "soap" else ADAM_LEARNING_RATE

@@ -34,6 +34,13 @@ def test_an_agent_that_lacks_a_hyperparameter_starts_from_its_own_defaults(origi
     assert config.train == replace(original.train, learning_rate=ADAM_LEARNING_RATE)
 
 
+@pytest.mark.parametrize(
+    ("name", "gamma"), [("budget/dqn", 0.3), ("storage/a2c", 0.0), ("vm/dqn", 0.99), ("task/dqn", 0.99)]
+)
+def test_only_a_small_discount_is_inherited(name, gamma):
+    assert RunConfig.load(name).agent_params.gamma == gamma
+
+
 def test_the_hyperparameters_for_own_data_are_dropped_with_the_others():
     own_data = RunConfig.load("storage/two_stage", {"agent": DQN}).own_data
 
