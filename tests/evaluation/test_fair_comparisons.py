@@ -166,7 +166,7 @@ def test_show_picks_orders_and_labels_rows_and_curves_without_changing_a_figure(
     ]
     for text in (printed, *texts):
         assert text.index("Ours (x=2)") < text.index("control")
-        assert "dropped" not in re.sub(r"<p .*</p>", "", text)  # the report keeps the evaluation's own notes
+        assert "dropped" not in re.sub(r"<(p |code>).*", "", text)  # the report keeps its notes and commands
 
     assert "did you mean `idea`" in fails("compare", "runs", "--show", "Ours=idae")
     assert "two methods would be called" in fails("compare", "runs", "--show", "A=idea", "--show", "A=control")

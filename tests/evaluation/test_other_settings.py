@@ -1,6 +1,7 @@
 """Verdicts away from the default parameters: the reference's rivals, cautions, and the cost of large instances."""
 
 import json
+import shutil
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -8,6 +9,7 @@ import pytest
 
 import allocenv
 from allocenv.agents.data.feature_ranges import describe_departures, ranges_in_training
+from allocenv.agents.files.model_cards import weights_file
 from allocenv.core.solving.rollout import reporting_steps
 from allocenv.evaluation.analysis.summary import best_rule
 from allocenv.evaluation.inputs import setting
@@ -89,8 +91,12 @@ def test_emptying_machines_has_a_heuristic_to_compare_with():
         ("task", {"n_tasks": 5}, None),
     ],
 )
-def test_an_agent_outside_its_training_gets_a_caution(problem, params, caution):
-    agent = problem.replace("/", "_") if "/" in problem else f"{problem}_two_stage"
+def test_an_agent_outside_its_training_gets_a_caution(problem, params, caution, tmp_path):
+    name = problem.replace("/", "_") if "/" in problem else f"{problem}_two_stage"
+    agent = tmp_path / "mine.safetensors"  # for our own agents, their cards decide
+    shutil.copy(weights_file(name), agent)
+    shutil.copy(weights_file(name).with_suffix(".json"), agent.with_suffix(".json"))
+
     results = allocenv.evaluate(problem, {"mine": agent}, against=[], limit=2, params=params, progress=False)
     found = [str(note) for note in cautions(results) if "trained" in note.text]
 

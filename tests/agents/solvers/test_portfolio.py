@@ -73,7 +73,7 @@ def test_an_evaluation_says_when_an_agent_was_trained_for_another_objective(obje
         "vm", {"mine": "vm_vmr2l"}, against="vmr2l", limit=1, seconds=0.01, n_pms=6, objective=objective
     )
     notes = [note for note in cautions(results) if "another objective (fragment rate)" in note.text]
-    assert [note.text.partition(" was ")[0] for note in notes] == ([] if is_covered else ["mine"])
+    assert [note.text.partition(" was ")[0] for note in notes] == ([] if is_covered else ["mine", "vmr2l"])
 
 
 def test_an_evaluation_says_that_its_ranking_leaves_out_the_price_of_moves():
