@@ -77,12 +77,11 @@ def test_every_problem_is_fine_tuned_and_judged_on_data_that_it_has_not_seen(pro
 
     (results,) = result.evaluations.values()
     assert result.best.config.init is not None
-    start = "vmr2l" if problem == "vm" else "pretrained"  # for emptying machines, it plays only as the run's start
-    assert {start, *results.rules} <= set(results.methods)
+    assert {"pretrained", *results.rules} <= set(results.methods)
     assert not results.warnings
     assert not any(results.exposures.values())
-    choice = "by the simulation alone, use" if problem == "budget" else "Use"
-    assert re.search(rf"({choice} |too little data to decide: ).*(\d%|equal)", repr(result))
+    advice = "this objective is a proxy" if problem == "budget" else r"(Use |too little data to decide: ).*(\d%|equal)"
+    assert re.search(advice, repr(result))
     assert ("other disks" in repr(result)) == problem.startswith("storage")
     assert (results.folder / "results.json").is_file()
     assert allocenv.evaluate(result, against=[]).fingerprints == results.fingerprints
