@@ -329,7 +329,8 @@ def check_two_rounds(problem, rounds):
             assert recommend(results).method is None
 
     on_first_test = allocenv.evaluate(second, instances=first.best.data.test, against="naive,heuristic", save=True)
-    assert recommend(on_first_test).baseline is not None
+    assert on_first_test.is_fair_to(second.best.folder.name)
+    assert (recommend(on_first_test).baseline is None) == (problem == "budget")  # its objective is a proxy
     assert {file: file.read_bytes() for file in kept_files} == kept_files
 
     with pytest.raises(allocenv.UserError, match="holds a run on other data"):

@@ -127,7 +127,9 @@ def as_saved(lines, has_header, rng):
     empty_row = rng.choice([[], [""] * len(rows[0])])
     if rng.random() < 0.3:
         rows.insert(rng.randrange(1, len(rows)), empty_row)
-    title = rng.choice([[], [], [["Export of 4 March 2026"]], [["Customer notes, Monday"], []], [["Week", "12"], []]])
+    is_narrow = any(len(list(filter(None, line.split(",")))) <= 2 for line in lines)  # two cells would look like data
+    week = ["Week 12"] if is_narrow else ["Week", "12"]
+    title = rng.choice([[], [], [["Export of 4 March 2026"]], [["Customer notes, Monday"], []], [week, []]])
     rows = [*(row + empty_row[len(row) :] for row in title), *rows, *[empty_row] * rng.randrange(3)]
 
     text = io.StringIO()

@@ -29,6 +29,10 @@ def test_a_callbacks_curves_count_decisions(tmp_path, monkeypatch):
 
 def test_terminals_can_link_the_whole_address_of_tensorboard():
     assert re.fullmatch(r"[\w:/?=&%.~*()-]+\w", TENSORBOARD_URL)  # RFC 3986 allows all of these
+
+
+@pytest.mark.posix("the slashes in the names of runs")
+def test_the_demo_prints_that_address():
     assert TENSORBOARD_URL in (DOCS.parent / "Makefile").read_text()
 
 
