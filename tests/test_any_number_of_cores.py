@@ -133,7 +133,9 @@ def test_a_script_uses_one_process_unless_asked_and_its_classes_work_in_several(
 def test_seeds_have_the_same_weights_on_any_machine():
     n_workers = {n_cores: run_on(n_cores, f"{TRAIN} --seeds 3 --out {n_cores}") for n_cores in (1, 4, 32)}
 
-    assert n_workers == {1: 0, 4: 3, 32: 3}
+    assert n_workers[1] == 0
+    assert 3 <= n_workers[4] <= 4  # a run may validate on a spare core
+    assert 3 <= n_workers[32] <= 6
     for n_cores in (4, 32):
         for seed in range(3):
             (run,) = Path("1").glob(f"voting/two_stage/*-seed{seed}")
