@@ -10,6 +10,8 @@ import numpy as np
 DIGEST_BYTES = 8  # one chance in 10**9 that any two of 100,000 instances collide
 BLOCK_BYTES = 1 << 20
 
+_SCALARS = (str, int, float, bytes, np.generic)
+
 
 def checksum(content: str | bytes | Path) -> str:
     """Return the checksum of a string, of bytes or of a file's content, as 16 hexadecimal digits."""
@@ -58,7 +60,9 @@ def ignored_fields(value: object) -> dict[str, object]:
 
 
 def _update(digest: blake2b, value: object) -> None:
-    if isinstance(value, np.ndarray):
+    if value is None or isinstance(value, _SCALARS):  # first, since an instance may have thousands of names
+        digest.update(f"{type(value).__name__}:{value!r};".encode())
+    elif isinstance(value, np.ndarray):
         digest.update(f"{value.dtype.str}{value.shape}".encode())
         digest.update(np.ascontiguousarray(value).data)
     elif is_dataclass(value) and not isinstance(value, type):
@@ -75,7 +79,5 @@ def _update(digest: blake2b, value: object) -> None:
         digest.update(f"({len(value)}".encode())
         for element in value:
             _update(digest, element)
-    elif value is None or isinstance(value, bool | int | float | str | bytes | np.generic):
-        digest.update(f"{type(value).__name__}:{value!r};".encode())
     else:
         raise TypeError(f"Expected arrays, numbers, strings and collections of them, got {type(value).__name__}.")

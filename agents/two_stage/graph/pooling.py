@@ -127,17 +127,18 @@ class _MaxOverEdges(torch.autograd.Function):
 
     @staticmethod
     def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor, Tensor | None, None, None]:
-        winners = ctx.winners.astype(np.int64)
+        def pass_to(source_of_edge: IntArray, shape: torch.Size) -> Tensor:
+            sums = gradient.new_zeros(shape[0] + 1, shape[1])
+            sources = np.append(source_of_edge, np.int32(shape[0]))  # NO_EDGE leads to a spare row
+            if gradient.requires_grad:  # a user's loss needs a second derivative
+                return sums.scatter_add(0, as_indices(sources[ctx.winners], gradient), gradient)[:-1]
+
+            _pass_to_winners(sums.numpy(), _as_array(gradient), ctx.winners, sources)
+            return sums[:-1]
+
         message_shape, label_shape = ctx.shapes
-
-        def pass_to(source_of_edge: IntArray, n_sources: int, n_channels: int) -> Tensor:
-            sources = np.append(source_of_edge, n_sources)[winners]  # NO_EDGE leads to a spare row
-            return gradient.new_zeros(n_sources + 1, n_channels).scatter_add(
-                0, as_indices(sources, gradient), gradient
-            )[:-1]
-
-        label_gradient = pass_to(ctx.edges.labels, *label_shape) if ctx.needs_input_grad[1] else None
-        return pass_to(ctx.edges.senders, *message_shape), label_gradient, None, None
+        label_gradient = pass_to(ctx.edges.labels, label_shape) if ctx.needs_input_grad[1] else None
+        return pass_to(ctx.edges.senders, message_shape), label_gradient, None, None
 
 
 @kernel
@@ -166,6 +167,15 @@ def _pool(
         winner = winners[receivers[edge]]
         for channel in range(len(pooled)):
             value = message[channel] + label_term[channel]
-            candidate = np.int32(edge) if value > pooled[channel] else np.int32(NO_EDGE)
+            maximum = pooled[channel]  # read only once, or LLVM does not vectorise the loop
+            candidate = np.int32(edge) if value > maximum else np.int32(NO_EDGE)
             winner[channel] = max(winner[channel], candidate)  # a branch here would be mispredicted
-            pooled[channel] = max(pooled[channel], value)
+            pooled[channel] = max(maximum, value)
+
+
+@kernel
+def _pass_to_winners(out: FloatArray, gradient: FloatArray, winners: IntArray, source_of_edge: IntArray) -> None:
+    """Add the gradient of each maximum, [n, D], to the row of `out` from which its winning edge, [n, D], has come."""
+    for receiver in range(winners.shape[0]):
+        for channel in range(winners.shape[1]):
+            out[source_of_edge[winners[receiver, channel]], channel] += gradient[receiver, channel]

@@ -232,8 +232,9 @@ def _recount_totals(state: State, weights: CompiledObjective, row: int) -> None:
     state.objective[row] = objective_from_totals(coefficients, n_chunks, n_emptied, loads, fill)
 
     variant_exists = np.arange(alloc.demand.shape[2]) < alloc.n_variants[row, :, None]  # [S, V]
-    n_machines_with_room = room_mask(alloc.demand[row], free).sum(axis=2)  # [S, V]
-    state.n_room[row] = (n_machines_with_room * variant_exists).sum(axis=1)
+    n_machines_with_room = np.zeros(variant_exists.shape, np.int64)
+    n_machines_with_room[variant_exists] = room_mask(alloc.demand[row][variant_exists], free).sum(axis=1)
+    state.n_room[row] = n_machines_with_room.sum(axis=1)
 
 
 # Which migrations are legal

@@ -10,7 +10,8 @@ Source: Pisinger, "An expanding-core algorithm for the exact 0-1 knapsack proble
 
 import numpy as np
 
-from allocenv.jit import kernel
+from allocenv.jit import inlined, kernel
+from allocenv.jit.indices import unsigned
 from allocenv.problems.task.teams.simplex import TOLERANCE, Workspace
 
 MAX_NODES = 2000
@@ -23,14 +24,15 @@ def find_cheaper_team(lp: Workspace, row: int, n_entities: int, n_abilities: int
     Call it right after `solve_relaxation`, with the same sizes.
     """
     core_size = _start_search(lp, row, n_entities, n_abilities, max_gap)
+    row = unsigned(row)
     has_team = False
     depth = 0
     flip_cost = 0.0  # the sum of the reduced costs of the flipped entities
 
     for _ in range(MAX_NODES):
         # The core entities before the last flipped one are still undecided.
-        n_undecided = lp.path[row, depth - 1] if depth else core_size
-        gap, lower_bound = _evaluate_node(lp, row, n_entities, n_abilities, n_undecided, flip_cost)
+        n_undecided = lp.path[row, unsigned(depth - 1)] if depth else core_size
+        gap, lower_bound = _evaluate_node(lp, row, n_entities, n_abilities, unsigned(n_undecided), flip_cost)
 
         if gap < max_gap - TOLERANCE:
             has_team = True
@@ -42,19 +44,19 @@ def find_cheaper_team(lp: Workspace, row: int, n_entities: int, n_abilities: int
         position = 0 if lower_bound < max_gap - TOLERANCE else n_undecided
         while (
             position == n_undecided
-            or flip_cost + abs(lp.reduced_cost[row, lp.core[row, position]]) >= max_gap - TOLERANCE
+            or flip_cost + abs(lp.reduced_cost[row, _core_entity(lp, row, position)]) >= max_gap - TOLERANCE
         ):
             if depth == 0:
                 return has_team
             depth -= 1
-            undone = lp.path[row, depth]
-            flip_cost -= _flip(lp, row, n_abilities, lp.core[row, undone])
+            undone = lp.path[row, unsigned(depth)]
+            flip_cost -= _flip(lp, row, n_abilities, _core_entity(lp, row, undone))
             position = undone + 1
-            n_undecided = lp.path[row, depth - 1] if depth else core_size
+            n_undecided = lp.path[row, unsigned(depth - 1)] if depth else core_size
 
-        lp.path[row, depth] = position
+        lp.path[row, unsigned(depth)] = position
         depth += 1
-        flip_cost += _flip(lp, row, n_abilities, lp.core[row, position])
+        flip_cost += _flip(lp, row, n_abilities, _core_entity(lp, row, position))
 
     return has_team
 
@@ -93,7 +95,7 @@ def _start_search(lp: Workspace, row: int, n_entities: int, n_abilities: int, ma
     return core_size
 
 
-@kernel
+@inlined
 def _evaluate_node(
     lp: Workspace, row: int, n_entities: int, n_abilities: int, n_undecided: int, flip_cost: float
 ) -> tuple[float, float]:
@@ -102,7 +104,7 @@ def _evaluate_node(
     lower_bound = flip_cost
     for k in range(n_abilities):
         surplus = lp.surplus[row, k]
-        dual_price = lp.reduced_cost[row, n_entities + k]
+        dual_price = lp.reduced_cost[row, unsigned(n_entities + k)]
         gap += dual_price * surplus if surplus >= -TOLERANCE else np.inf
 
         max_surplus = surplus + lp.max_change[row, n_undecided, k]
@@ -111,7 +113,12 @@ def _evaluate_node(
     return gap, lower_bound
 
 
-@kernel
+@inlined
+def _core_entity(lp: Workspace, row: int, position: int) -> int:
+    return unsigned(lp.core[row, unsigned(position)])
+
+
+@inlined
 def _flip(lp: Workspace, row: int, n_abilities: int, entity: int) -> float:
     """Add the entity to the current team or remove it, and return its absolute reduced cost."""
     lp.at_upper[row, entity] = not lp.at_upper[row, entity]
