@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import shutil
 from pathlib import Path
 
@@ -27,7 +26,6 @@ PLANS = {
     "storage": [CASES / "storage" / "fio_v2.log"],
     "budget": [CASES / "budget" / "same_text_other_picture.jsonl", "--total", 16],
 }
-EVALUATION = re.compile(r".*~evaluations.[^/\\]+")
 FILES_WITH_TIMES = ("run.json", "rows.csv", "rows.parquet", "table.md")
 
 
@@ -64,16 +62,6 @@ def content_of(file):
 def contents(folder):
     """Return the content of each file by its path. The event files of a folder count as one."""
     return {str(file).partition("events.")[0]: content_of(file) for file in files_in(folder)}
-
-
-def with_newest_evaluation(content_by_path):
-    """Keep only the last evaluation beside runs. One that was cut short is not reused, and the next supersedes it."""
-    newest = max((match[0] for path in content_by_path if (match := EVALUATION.match(path))), default="")
-    return {
-        EVALUATION.sub("evaluation", path): content
-        for path, content in content_by_path.items()
-        if not (match := EVALUATION.match(path)) or match[0] == newest
-    }
 
 
 def fail_every_write(cli, command, earlier_command=None):
@@ -117,7 +105,7 @@ def fail_every_write(cli, command, earlier_command=None):
         assert lost_files <= {str(out / "before_after.png")}, n  # it goes with its plan, before the next one is drawn
 
         assert cli(*command, "--out", out)[0] == 0, n
-        assert with_newest_evaluation(contents(out)) == with_newest_evaluation(expected), n
+        assert contents(out) == expected, n
     return undisturbed.n_writes
 
 

@@ -68,7 +68,7 @@ def test_the_evaluation_that_ends_train_is_saved_and_not_repeated(succeeds, monk
     (folder,) = saved_evaluations()
     saved = read_results(folder)
 
-    monkeypatch.setattr("allocenv.evaluation.running.run._complete_rows", lambda *_: pytest.fail("it plays again"))
+    monkeypatch.setattr("allocenv.evaluation.running.run._new_rows", lambda *_: pytest.fail("it plays again"))
     results = allocenv.evaluate("runs", save=True)
     succeeds("evaluate", "runs", "--no-progress")
     succeeds("train", f"{SHOP}/cma_es", *BRIEFLY)

@@ -1,5 +1,6 @@
 """The output folder of an evaluation."""
 
+import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -35,13 +36,15 @@ class PictureFile(NamedTuple):
 def validate_unused(folder: Path) -> None:
     """Raise UserError if saving an evaluation in this folder would replace an earlier one, or any other file."""
     EVALUATION_FILES.validate_folder(folder)
-    if EVALUATION_FILES.are_in(folder) and not _is_unfinished(folder):
+    if EVALUATION_FILES.are_in(folder) and not is_unfinished(folder):
         advice = "Choose another folder, or delete that one"
         raise ArgumentError(f"`out`: {folder} holds an earlier evaluation, which would be lost. {advice}.")
 
 
-def _is_unfinished(folder: Path) -> bool:
-    return f'"{UNFINISHED}": true'.encode() in (folder / FILE).read_bytes()
+def is_unfinished(folder: Path) -> bool:
+    """Return whether a folder holds an evaluation that was not saved completely."""
+    file = folder / FILE
+    return os.path.isfile(file) and f'"{UNFINISHED}": true'.encode() in file.read_bytes()
 
 
 def chart_files(charts: Mapping[str, Picture], origin: str) -> list[PictureFile]:

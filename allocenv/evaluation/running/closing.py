@@ -6,13 +6,16 @@ a user's code reads, so its method also has to repeat its result on the first in
 
 import math
 from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import replace
 from pathlib import Path
 
 from allocenv.core import Instance, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.reporting.rows import Row, methods_of
-from allocenv.evaluation.files.result_files import FILE, read_results, rewrite_document, with_plans
+from allocenv.evaluation.files.result_files import FILE, read_results, with_plans
+from allocenv.evaluation.files.saving import UNFINISHED
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.running.job import EvaluationJob
 from allocenv.evaluation.running.runner import run_methods
@@ -26,6 +29,8 @@ ROW_KEYS = "row_keys"  # in `details`: the `row_keys` of an evaluation beside it
 ENDS_TRAINING = "ends_training"  # in `details`: whether `train` has made it
 
 TOLERANCE = 1e-6  # relative; a network rounds differently in a batch
+
+_ends_training = ContextVar("ends_training", default=False)
 
 
 def row_keys(job: EvaluationJob) -> dict[str, str]:
@@ -58,11 +63,21 @@ def _own_data(problem: Problem, instance: Instance) -> str:
     return fingerprint(dict(batch.state.rulings[0].data))
 
 
-def mark_as_closing(results: Results) -> None:
-    """Let a later `evaluate` find the results that `train` has just saved."""
-    if results.folder is not None and not results.details.get(ENDS_TRAINING):
-        saved = read_results(results.folder)
-        rewrite_document(replace(saved, details={**saved.details, ENDS_TRAINING: True}), results.folder)
+@contextmanager
+def ending_training() -> Iterator[None]:
+    """Let a later `evaluate` find the evaluations that the block saves beside their runs."""
+    token = _ends_training.set(True)
+    try:
+        yield
+    finally:
+        _ends_training.reset(token)
+
+
+def reuse_details(keys: Mapping[str, str]) -> dict[str, object]:
+    """Return the entries of `details` by which an evaluation with these `row_keys` is found again."""
+    if not keys:
+        return {}
+    return {ROW_KEYS: keys, ENDS_TRAINING: True} if _ends_training.get() else {ROW_KEYS: keys}
 
 
 def closing_folder(job: EvaluationJob, reference: str | None, parent: Path | None) -> Path | None:
@@ -92,7 +107,9 @@ def read_closing(folder: Path) -> Results | None:
     try:
         results = read_results(folder)
         is_closing = results.details.get(ENDS_TRAINING) and isinstance(results.details.get(ROW_KEYS), dict)
-        return replace(with_plans(results, folder), folder=folder) if is_closing else None
+        if not is_closing or results.details.get(UNFINISHED):
+            return None
+        return replace(with_plans(results, folder), folder=folder)
     except UserError:
         return None
 

@@ -2,15 +2,16 @@
 
 import logging
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.score import ObjectiveLabel
-from allocenv.utils.processes.pool import TaskName, WorkerPool
+from allocenv.utils.processes.pool import TaskName, TaskResult, WorkerPool
 from allocenv.utils.processes.task_cache import ResultCache, run_resumable
 
 type ShowProgress = Callable[[str, float], None]  # called with a description and the fraction completed
 type RowListener = Callable[[Row], None]
+type Arrivals = Iterable[Mapping[TaskName, TaskResult]]  # the results of some tasks at a time, as they finish
 
 STEP_REPORT_SECONDS = 1.0
 
@@ -60,17 +61,20 @@ def collect_rows(
 ) -> list[Row]:
     """Run tasks that each return a list of `Row.to_dict()`, and return all rows in the order of the tasks.
 
-    The first traceback of each method is logged as soon as it arrives.
-
     Args:
         pool: the pool that runs the tasks.
         tasks: the task names.
         listener: a function called with each row as it arrives.
         cache: a store of finished tasks, which are not run again.
     """
+    return receive_rows(run_resumable(pool, tasks, cache), tasks, listener)
+
+
+def receive_rows(arrivals: Arrivals, tasks: Sequence[TaskName], listener: RowListener | None) -> list[Row]:
+    """Return the rows of these tasks, in their order. The first traceback of each method is logged as it arrives."""
     rows_by_task: dict[TaskName, list[Row]] = {}
     failed_methods = set()
-    for results in run_resumable(pool, tasks, cache):
+    for results in arrivals:
         for task, records in results.items():
             rows_by_task[task] = [Row(**record) for record in records]
             for row in rows_by_task[task]:

@@ -7,9 +7,12 @@ from collections.abc import Sequence
 from itertools import count
 from pathlib import Path
 
-from allocenv.evaluation.files.saving import validate_unused
+from allocenv.evaluation.files.result_files import read_results
+from allocenv.evaluation.files.saving import is_unfinished, validate_unused
 from allocenv.evaluation.inputs.subjects import Subject
+from allocenv.evaluation.running.closing import ROW_KEYS, row_keys
 from allocenv.evaluation.running.job import EvaluationJob
+from allocenv.utils.errors import UserError
 
 _NOT_IN_FOLDER_NAME = re.compile(r"[^\w.,=-]")
 
@@ -26,14 +29,14 @@ def folders_in(jobs: Sequence[EvaluationJob], out: Path) -> Sequence[Path]:
 
 
 def folder_beside_runs(subject: Subject, job: EvaluationJob) -> Path | None:
-    """Return a new folder in which `compare` finds a job's results with its runs; None if there is none to write to."""
+    """Return a free folder in which `compare` finds a job's results with its runs; None if there is none to write to."""
     parent = subject.evaluations_folder
     if parent is None:
         return None
 
     name = _NOT_IN_FOLDER_NAME.sub("-", f"{job.name}-{Path(job.setting.set_name).name}")
     candidates = (parent / (name if number == 1 else f"{name}-{number}") for number in count(1))
-    folder = next(candidate for candidate in candidates if not os.path.lexists(candidate))
+    folder = next(candidate for candidate in candidates if _is_free_for(job, candidate))
 
     existing = next(path for path in folder.parents if path.exists())
     if parent.is_symlink() or not os.access(existing, os.W_OK):
@@ -42,3 +45,19 @@ def folder_beside_runs(subject: Subject, job: EvaluationJob) -> Path | None:
 
     validate_unused(folder)
     return folder
+
+
+def _is_free_for(job: EvaluationJob, folder: Path) -> bool:
+    """Return whether a folder is missing or empty, or holds only what a failed attempt to save this job has left."""
+    if not os.path.lexists(folder):
+        return True
+    if folder.is_symlink():
+        return False
+
+    try:
+        if not is_unfinished(folder):
+            return not os.listdir(folder)
+        results = read_results(folder)
+    except OSError, UserError:
+        return False
+    return results.details.get(ROW_KEYS) == row_keys(job) and set(results.methods) == set(job.methods)

@@ -1,47 +1,84 @@
-"""One pool for all problems of an evaluation, so that its workers start and import torch only once."""
+"""One pool and one queue of tasks for all problems of an evaluation.
 
-import sys
-from collections.abc import Sequence
-from concurrent.futures import Future
-from contextlib import ExitStack
+So the workers start and import torch only once, and they play the next problem while the last one is being saved.
+"""
+
+from collections import defaultdict, deque
+from collections.abc import Generator, Iterator, Sequence
 from typing import NamedTuple
 
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.evaluation.running.checks import agents_in_this_process
-from allocenv.evaluation.running.job import EvaluationJob, WorkerJob
-from allocenv.evaluation.running.runner import MethodRunner
+from allocenv.evaluation.running.job import WorkerJob
+from allocenv.evaluation.running.plan import EvaluationPlan
+from allocenv.evaluation.running.runner import WorkItem
 from allocenv.utils.processes.pickling import Parcel
-from allocenv.utils.processes.pool import ChunkResult, PreparedJob, TaskName, TaskResult, Work, WorkerPool
+from allocenv.utils.processes.pool import PreparedJob, TaskName, TaskResult, Work, run_tasks
+
+type _Task = tuple[int, TaskName]  # with the index of its plan
+type _Results = dict[TaskName, TaskResult]
 
 
-class SharedPool(ExitStack):
-    """The workers of several jobs. Use it as a context manager; the pool is opened when the first job needs it.
+class SharedPool:
+    """The workers of several evaluations. They start when the first results are asked for, and end with `close`.
 
     Args:
-        jobs: the jobs.
-        runners: what runs each job's tasks in this process.
+        plans: the evaluations, in the order in which their results will be asked for.
         engine: where the workers run.
     """
 
-    def __init__(self, jobs: Sequence[EvaluationJob], runners: Sequence[MethodRunner], engine: EngineOptions) -> None:
-        super().__init__()
-        self.jobs = jobs
-        self.runners = runners
+    def __init__(self, plans: Sequence[EvaluationPlan], engine: EngineOptions) -> None:
+        self.plans = plans
         self.engine = engine
-        self._pool: WorkerPool | None = None
+        self._arrived: list[deque[_Results]] = [deque() for _ in plans]
+        self._tasks: list[_Task] = []
 
-    def pool_of(self, job: EvaluationJob, n_tasks: int) -> WorkerPool:
-        """Return the pool for one of the jobs, which has so many tasks."""
-        index = [each is job for each in self.jobs].index(True)
-        if self._pool is None:
-            worker_jobs = [WorkerJob(each, agents_in_this_process(each, self.engine)) for each in self.jobs]
-            pairs = zip(worker_jobs, self.runners, strict=True)
-            all_jobs = _AllJobs([Parcel(PreparedJob(each, runner)) for each, runner in pairs])
+        for index, plan in enumerate(plans):
+            cached_results = plan.cache.resume(plan.pooled_tasks) if plan.cache else {}
+            self._arrived[index].append(cached_results)
+            self._tasks += [(index, task) for task in plan.pooled_tasks if task not in cached_results]
+        self._running = self._run_tasks()
 
-            max_workers = n_tasks if job is self.jobs[-1] else sys.maxsize
-            inputs = [each.setting.problem for each in self.jobs]
-            self._pool = self.enter_context(self.engine.pool(all_jobs, None, max_workers, is_lazy=True, inputs=inputs))
-        return _PoolOfJob(self._pool, index)
+    def results_of(self, index: int) -> Iterator[_Results]:
+        """Yield the results of one plan's `pooled_tasks`, as they finish."""
+        n_missing = len(self.plans[index].pooled_tasks)
+        while n_missing:
+            while not self._arrived[index]:
+                self._store(next(self._running))
+
+            results = self._arrived[index].popleft()
+            n_missing -= len(results)
+            yield results
+
+    def close(self) -> None:
+        """End the workers."""
+        self._running.close()
+
+    def _run_tasks(self) -> Generator[dict[_Task, TaskResult]]:
+        jobs = []
+        for plan in self.plans:
+            worker_job = WorkerJob(plan.job, agents_in_this_process(plan.job, self.engine))
+            jobs.append(Parcel(PreparedJob(worker_job, plan.runner)))
+
+        inputs = [plan.job.setting.problem for plan in self.plans]
+        with self.engine.pool(_AllJobs(jobs), None, len(self._tasks), is_lazy=True, inputs=inputs) as pool:
+            yield from run_tasks(pool, self._tasks, group_of=_group_of)
+
+    def _store(self, results: dict[_Task, TaskResult]) -> None:
+        results_by_plan: dict[int, _Results] = defaultdict(dict)
+        for (index, task), result in results.items():
+            results_by_plan[index][task] = result
+
+        for index, own_results in results_by_plan.items():
+            self._arrived[index].append(own_results)
+            if cache := self.plans[index].cache:
+                cache.write(own_results)
+
+
+def _group_of(task: _Task) -> int | _Task:
+    """Return what tasks have in common that may share a chunk. A batch of episodes is long enough to be one itself."""
+    index, name = task
+    return index if WorkItem.parse(name).n_instances == 1 else task
 
 
 class _AllJobs(NamedTuple):
@@ -52,20 +89,6 @@ class _AllJobs(NamedTuple):
     def prepare(self) -> Work:
         return self.run
 
-    def run(self, task: tuple[int, TaskName]) -> TaskResult:
+    def run(self, task: _Task) -> TaskResult:
         job_index, task_name = task
         return self.jobs[job_index].open()(task_name)
-
-
-class _PoolOfJob(NamedTuple):
-    """The pool as one job sees it."""
-
-    pool: WorkerPool
-    job_index: int
-
-    @property
-    def n_workers(self) -> int:
-        return self.pool.n_workers
-
-    def submit(self, tasks: Sequence[TaskName]) -> Future[ChunkResult]:
-        return self.pool.submit([(self.job_index, task) for task in tasks])

@@ -1,15 +1,15 @@
 """Worker pools that run tasks in chunks, and return the results as they finish.
 
-A task and its result can be anything that pickles. `run_tasks` needs strings as tasks, and a `ResultCache` JSON values
-as results. A pool runs in this process, in local workers, or on a Ray cluster (`agents/engines/cluster.py`). The
-results depend neither on the pool nor on the chunks.
+A task and its result can be anything that pickles. A `ResultCache` needs strings as tasks, and JSON values as results.
+A pool runs in this process, in local workers, or on a Ray cluster (`agents/engines/cluster.py`). The results depend
+neither on the pool nor on the chunks.
 """
 
 import logging
 import sys
 import time
-from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections import Counter, defaultdict, deque
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextlib import contextmanager
 from functools import partial
@@ -26,7 +26,7 @@ type Work = Callable[[Task], TaskResult]
 TARGET_CHUNK_SECONDS = 1.0  # far more than the overhead of a chunk, but little to lose if the run is killed
 MAX_CHUNKS_PER_SECOND = 200  # total over all workers; one process can easily submit and store this many
 MIN_CHUNKS_PER_WORKER = 4  # among the remaining tasks, so that all workers finish at about the same time
-SUBMITTED_CHUNKS_PER_WORKER = 2  # so that a worker's next chunk is ready when it finishes one
+SUBMITTED_CHUNKS_PER_WORKER = 3  # so that a worker has enough to do while the caller is busy
 
 PATIENCE_SECONDS = 1.0  # less work than this does not repay the start of workers
 
@@ -65,42 +65,50 @@ def run_chunk(work: Work, tasks: Sequence[Task]) -> ChunkResult:
     return ChunkResult(time.perf_counter() - start_time, results)
 
 
-def run_tasks(
-    pool: WorkerPool, tasks: Sequence[TaskName], max_chunk_size: int = sys.maxsize
-) -> Iterator[dict[TaskName, TaskResult]]:
+def run_tasks[T: Hashable](
+    pool: WorkerPool,
+    tasks: Sequence[T],
+    max_chunk_size: int = sys.maxsize,
+    group_of: Callable[[T], Hashable] = lambda task: None,
+) -> Iterator[dict[T, TaskResult]]:
     """Run all tasks, and yield the results of one or more chunks whenever these finish, in no particular order.
 
-    Chunks are sized by the duration of earlier tasks. If durations differ widely, limit them with `max_chunk_size`.
+    A chunk has consecutive tasks of one group, and is sized by the duration of that group's earlier tasks. If durations
+    differ widely within a group, limit the chunks with `max_chunk_size`.
 
     Raises:
         UserError: a worker died and was not replaced. Exceptions raised by the tasks are propagated.
     """
     waiting_tasks = deque(tasks)
-    running_chunks: dict[Future[ChunkResult], list[TaskName]] = {}
-    n_finished = 0
-    total_seconds = 0.0
+    running_chunks: dict[Future[ChunkResult], list[T]] = {}
+    n_finished: Counter[Hashable] = Counter()
+    total_seconds: defaultdict[Hashable, float] = defaultdict(float)
+
+    def next_chunk(n_workers: int) -> list[T]:
+        group = group_of(waiting_tasks[0])
+        seconds_per_task = total_seconds[group] / n_finished[group] if n_finished[group] else TARGET_CHUNK_SECONDS
+        size = min(_chunk_size(len(waiting_tasks), n_workers, seconds_per_task), max_chunk_size)
+        return [waiting_tasks.popleft() for _ in range(size) if group_of(waiting_tasks[0]) == group]
 
     while waiting_tasks or running_chunks:
         n_workers = pool.n_workers
-        seconds_per_task = total_seconds / n_finished if n_finished else TARGET_CHUNK_SECONDS
 
         # Keep every worker supplied with chunks.
         while waiting_tasks and len(running_chunks) < SUBMITTED_CHUNKS_PER_WORKER * n_workers:
-            chunk_size = min(_chunk_size(len(waiting_tasks), n_workers, seconds_per_task), max_chunk_size)
-            chunk = [waiting_tasks.popleft() for _ in range(chunk_size)]
+            chunk = next_chunk(n_workers)
             future = pool.submit(chunk)
             running_chunks[future] = chunk
             if future.done():  # the chunk ran in this process; let the caller store it before the next one runs
                 break
 
         # Wait for at least one chunk to finish.
-        results: dict[TaskName, TaskResult] = {}
+        results: dict[T, TaskResult] = {}
         for future in wait(running_chunks, return_when=FIRST_COMPLETED).done:
             chunk = running_chunks.pop(future)
             seconds, chunk_results = future.result()
             results.update(zip(chunk, chunk_results, strict=True))
-            n_finished += len(chunk)
-            total_seconds += seconds
+            n_finished[group_of(chunk[0])] += len(chunk)
+            total_seconds[group_of(chunk[0])] += seconds
         yield results
 
 

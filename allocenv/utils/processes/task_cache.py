@@ -53,6 +53,14 @@ class ResultCache:
                 self.log(f"Ignoring {file} and repeating its work: {one_line(str(error))}.")
         return results
 
+    def resume(self, tasks: Sequence[TaskName]) -> dict[TaskName, TaskResult]:
+        """Return the results of those of these tasks that are finished, and tell the user if there are any."""
+        stored_results = self.read()
+        results = {task: stored_results[task] for task in tasks if task in stored_results}
+        if results:
+            self.log(f"Resuming from {self.folder}. Tasks already finished: {len(results)} of {len(tasks)}.")
+        return results
+
     def write(self, results: Mapping[TaskName, TaskResult]) -> None:
         """Store the results of some tasks as a shard, unless the cache folder is full or read-only."""
         shard = {"format": SHARD_FORMAT, "key": self.key, "sum": checksum(json.dumps(results)), "results": results}
@@ -121,10 +129,7 @@ def run_resumable(
         yield from run_tasks(pool, tasks)
         return
 
-    stored_results = cache.read()
-    cached_results = {task: stored_results[task] for task in tasks if task in stored_results}
-    if cached_results:
-        cache.log(f"Resuming from {cache.folder}. Tasks already finished: {len(cached_results)} of {len(tasks)}.")
+    if cached_results := cache.resume(tasks):
         yield cached_results
 
     remaining_tasks = [task for task in tasks if task not in cached_results]
