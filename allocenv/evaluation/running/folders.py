@@ -29,7 +29,7 @@ def folders_in(jobs: Sequence[EvaluationJob], out: Path) -> Sequence[Path]:
 
 
 def folder_beside_runs(subject: Subject, job: EvaluationJob) -> Path | None:
-    """Return a free folder in which `compare` finds a job's results with its runs; None if there is none to write to."""
+    """Return a free folder in which `compare` finds a job's results with its runs; None if none can be written."""
     parent = subject.evaluations_folder
     if parent is None:
         return None
