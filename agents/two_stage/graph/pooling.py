@@ -6,6 +6,7 @@ Each is defined in plain torch. On a CPU, one kernel takes the place of both: wi
 Shapes: n receivers, m senders, D channels.
 """
 
+import sys
 from typing import Any
 
 import numpy as np
@@ -45,8 +46,8 @@ def max_over_edges(messages: Tensor, edges: Edges, n_receivers: int, label_terms
     _validate_indices(edges, n_receivers, messages.shape[0])
     if label_terms is None:
         label_terms = messages.new_zeros(1, messages.shape[1])
-    n_labels = 1 if torch.compiler.is_exporting() else edges.labels.max(initial=0) + 1
-    if n_labels > len(label_terms) or label_terms.shape[1] != messages.shape[1]:
+    has_terms = torch.compiler.is_exporting() or _are_below(edges.labels, len(label_terms))
+    if not has_terms or label_terms.shape[1] != messages.shape[1]:
         raise ValueError("Expected a term for each label, as wide as a message.")
 
     if _suits_kernel(messages) and len(edges.senders) > 0:
@@ -86,8 +87,8 @@ def _validate_indices(edges: Edges, n_receivers: int, n_senders: int) -> None:
     if len({column.shape for column in edges[1:]}) > 1:
         raise ValueError("Expected a receiver, a sender, a weight and a label for each edge.")
 
-    has_negative = any(column.min(initial=0) < 0 for column in (edges.receivers, edges.senders, edges.labels))
-    if has_negative or edges.receivers.max(initial=-1) >= n_receivers or edges.senders.max(initial=-1) >= n_senders:
+    limits = ((edges.receivers, n_receivers), (edges.senders, n_senders), (edges.labels, sys.maxsize))
+    if not all(_are_below(indices, limit) for indices, limit in limits):
         raise IndexError(f"These edges do not run from {n_senders} senders to {n_receivers} receivers.")
 
 
@@ -139,6 +140,15 @@ class _MaxOverEdges(torch.autograd.Function):
         message_shape, label_shape = ctx.shapes
         label_gradient = pass_to(ctx.edges.labels, label_shape) if ctx.needs_input_grad[1] else None
         return pass_to(ctx.edges.senders, message_shape), label_gradient, None, None
+
+
+@kernel
+def _are_below(indices: IntArray, limit: int) -> bool:
+    """Return whether all indices lie between 0 and `limit - 1`."""
+    are_valid = True
+    for position in range(len(indices)):
+        are_valid &= (indices[position] >= 0) & (indices[position] < limit)
+    return are_valid
 
 
 @kernel

@@ -8,7 +8,7 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.jit import kernel
 from allocenv.jit.indices import as_index
-from allocenv.problems.task.instance import TaskInstance
+from allocenv.problems.task.instance import NO_OWNER, TaskInstance
 from allocenv.problems.task.model import service_cost
 from allocenv.problems.task.state import STALE, State
 from allocenv.problems.task.teams.simplex import Workspace, solve_relaxation
@@ -59,15 +59,19 @@ def task_cover_cost(lp: Workspace, instance: TaskInstance, task: int, costs: Arr
     if need_factor == 0.0:
         return 0.0
 
-    candidates = np.flatnonzero(np.arange(instance.n_entities) != instance.owner[task])
-    if len(candidates) == 0:
+    owner = instance.owner[task]
+    ability = instance.ability
+    if owner != NO_OWNER:
+        ability, costs = np.delete(ability, owner, axis=0), np.delete(costs, owner)
+    if len(costs) == 0:
         return np.inf
 
-    needed = np.flatnonzero(instance.need[task])
-    need = need_factor * instance.need[task, needed]
-    lp.cost[0, : len(candidates)] = costs[candidates]
-    lp.ability[0, : len(candidates), : len(needed)] = instance.ability[candidates][:, needed] / need
-    return float(solve_relaxation(lp, 0, len(candidates), len(needed)))
+    (needed,) = instance.need[task].nonzero()
+    lp.cost[0, : len(costs)] = costs
+    lp.ability[0, : len(costs), : len(needed)] = ability.take(needed, axis=1) / (
+        need_factor * instance.need[task, needed]
+    )
+    return float(solve_relaxation(lp, 0, len(costs), len(needed)))
 
 
 def initial_costs(instance: TaskInstance, task: int) -> Array:
