@@ -78,6 +78,19 @@ def test_the_evaluation_that_ends_train_is_saved_and_not_repeated(succeeds, monk
     assert results.final_state("cheapest", results.labels[0]).cost == results.rows_of("cheapest")[0].objective
 
 
+@pytest.mark.parametrize(("limit", "n_folders"), [(2, 1), (3, 2)])
+def test_a_half_saved_evaluation_is_replaced_only_by_its_repetition(monkeypatch, limit, n_folders):
+    train_briefly()
+    with monkeypatch.context() as patch, pytest.raises(ZeroDivisionError):  # noqa: PT012
+        patch.setattr("allocenv.evaluation.running.run.draw_pictures", lambda *arguments: 1 / 0)
+        allocenv.evaluate("runs", against="naive", limit=2, save=True)
+
+    results = allocenv.evaluate("runs", against="naive", limit=limit, save=True)
+
+    assert len(saved_evaluations()) == n_folders
+    assert (results.folder / "table.md").exists()
+
+
 @pytest.mark.parametrize("change", ["limit", "hidden data", "plans"])
 def test_it_is_repeated_after_a_change(monkeypatch, change):
     (folder,) = (results.folder for results in train().evaluations.values())

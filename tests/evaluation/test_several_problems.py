@@ -11,7 +11,7 @@ from matplotlib.figure import Figure
 import allocenv
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.files.saving import save_results
-from allocenv.evaluation.running import drawing, several
+from allocenv.evaluation.running import drawing, run, several
 from allocenv.utils.display.plotting import name_figure
 from allocenv.utils.processes import workers
 from tests.support.training import SHORT_TRAINING, SMALL_PARAMS
@@ -196,6 +196,22 @@ def test_all_problems_share_the_same_workers(runs, monkeypatch):
     assert len(pools) == 1
     for name, results in alone.problems.items():
         assert [row.objective for row in shared.problems[name].rows] == [row.objective for row in results.rows]
+
+
+def test_the_workers_have_tasks_of_the_next_problem_while_one_is_saved(runs, monkeypatch, tmp_path):
+    submitted = set()
+    submit = workers.Workers.submit
+
+    def noting_problems(self, tasks):
+        submitted.update(index for index, _ in tasks)
+        return submit(self, tasks)
+
+    submitted_at_saving = []
+    monkeypatch.setattr(workers.Workers, "submit", noting_problems)
+    monkeypatch.setattr(run, "save_results", lambda *arguments: submitted_at_saving.append(set(submitted)))
+    allocenv.evaluate([runs / "budget", runs / "vm"], **QUICK, processes=2, out=tmp_path)
+
+    assert submitted_at_saving[0] == {0, 1}
 
 
 # Pictures

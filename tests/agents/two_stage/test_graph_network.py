@@ -88,6 +88,30 @@ def test_the_kernel_gives_the_outputs_and_gradients_of_plain_torch(graph):
     torch.testing.assert_close(results(), expected, atol=1e-3, rtol=1e-3)
 
 
+def test_a_maximum_has_the_second_derivative_of_plain_torch(monkeypatch):
+    edges = random_graph(range(6)).edges["near"]
+    generator = torch.Generator().manual_seed(0)
+    messages = torch.randn(edges.senders.max() + 1, 4, generator=generator, requires_grad=True)
+    label_terms = torch.randn(edges.labels.max() + 1, 4, generator=generator)
+
+    def second_derivative():
+        maxima = pooling.max_over_edges(messages, edges, edges.receivers.max() + 1, label_terms)
+        (gradient,) = torch.autograd.grad(maxima.pow(3).sum(), messages, create_graph=True)
+        return torch.autograd.grad(gradient.sum(), messages)[0]
+
+    by_kernel = second_derivative()
+    monkeypatch.setattr(pooling, "_suits_kernel", lambda messages: False)
+
+    assert by_kernel.any()
+    torch.testing.assert_close(by_kernel, second_derivative())
+
+
+@settings(max_examples=50)
+@given(st.lists(st.integers(-2, 9), max_size=40), st.integers(0, 10))
+def test_the_check_of_indices_agrees_with_its_definition(indices, limit):
+    assert pooling._are_below(np.array(indices, np.int32), limit) == all(0 <= index < limit for index in indices)
+
+
 def test_edges_between_other_nodes_are_refused():
     edges = random_graph(range(6)).edges["near"]
 

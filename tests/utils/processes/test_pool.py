@@ -7,7 +7,7 @@ from concurrent.futures import Future
 
 import pytest
 
-from allocenv.utils.processes.pool import ChunkResult, local_pool, run_tasks
+from allocenv.utils.processes.pool import SUBMITTED_CHUNKS_PER_WORKER, ChunkResult, local_pool, run_tasks
 from tests.support.waiting import wait_until
 
 TASKS = [str(number) for number in range(20)]
@@ -51,6 +51,26 @@ def test_quick_tasks_are_submitted_in_chunks_that_shrink_towards_the_end():
     assert chunk_sizes[-3:] == [1, 1, 1]
 
 
+def test_a_chunk_has_tasks_of_one_group_and_is_sized_by_their_speed():
+    chunks = []
+
+    class Pool:
+        n_workers = 1
+
+        def submit(self, tasks):
+            chunks.append(tasks)
+            future = Future()
+            future.set_result(ChunkResult(sum(seconds for seconds, _ in tasks), list(tasks)))
+            return future
+
+    tasks = [(seconds, number) for seconds in (0.001, 0.5) for number in range(40)]
+    assert list(collected(run_tasks(Pool(), tasks, group_of=lambda task: task[0]))) == tasks
+
+    assert all(chunk[0][0] == chunk[-1][0] for chunk in chunks)
+    assert max(len(chunk) for chunk in chunks if chunk[0][0] == 0.001) == 79 // 4
+    assert max(len(chunk) for chunk in chunks if chunk[0][0] == 0.5) == 2
+
+
 def test_a_dead_process_is_reported_in_one_line():
     with pytest.raises(ValueError, match="A worker process died"):  # noqa: SIM117
         with local_pool(lambda task: os._exit(1), 2) as pool:
@@ -88,7 +108,7 @@ def test_a_lazy_pool_works_here_until_a_worker_is_ready_and_whenever_that_is_bus
     with local_pool(work, 2, is_lazy=True) as pool:
         assert pool.submit(["first"]).result().results == [own_pid]
         wait_until(lambda: not pool.submit(["until the worker takes one"]).done())
-        queued, surplus = pool.submit(["queued"]), pool.submit(["surplus"])
+        *_, queued, surplus = [pool.submit(["task"]) for _ in range(SUBMITTED_CHUNKS_PER_WORKER)]
         (tmp_path / "go").touch()
 
         assert surplus.result().results == [own_pid] != queued.result().results
