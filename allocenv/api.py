@@ -149,12 +149,13 @@ def train(
 
     # These import torch, for which a refusal need not wait.
     from allocenv.agents.engines.planning import plan_trainings
-    from allocenv.agents.engines.scheduler import run_trainings
+    from allocenv.agents.engines.scheduler import expected_workers, run_trainings
+    from allocenv.agents.engines.side_by_side import early_workers
     from allocenv.evaluation.conclusion.judging import conclude
 
-    with limiting_compilers(processes):
+    with limiting_compilers(processes), early_workers(expected_workers(request, engine_options)) as workers:
         trainings = plan_trainings(request)
-        runs, error = run_trainings(trainings, engine_options, resume)
+        runs, error = run_trainings(trainings, engine_options, resume, workers)
     if error is not None and not runs:
         raise error
 

@@ -15,6 +15,7 @@ from allocenv.agents.config.commands import resume_command
 from allocenv.agents.engines.cluster import ray_connection
 from allocenv.agents.engines.nodes import NodeCheck
 from allocenv.agents.engines.options import EngineOptions
+from allocenv.agents.engines.request import TrainRequest
 from allocenv.agents.engines.rivals import TrainedRun
 from allocenv.agents.engines.side_by_side import Ending, train_side_by_side
 from allocenv.agents.engines.trainings import Training, distinct_configs, longest_first
@@ -28,7 +29,7 @@ from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import ArgumentError, one_line
 from allocenv.utils.processes.cores import usable_cores
 from allocenv.utils.processes.pickling import Parcel
-from allocenv.utils.processes.workers import allowed_processes, default_processes
+from allocenv.utils.processes.workers import Workers, allowed_processes, default_processes
 
 ONE_PROCESS = EngineOptions(processes=1)
 
@@ -42,12 +43,23 @@ class Division(NamedTuple):
     shares: list[EngineOptions]  # what each may use for its own work
 
 
+def expected_workers(request: TrainRequest, engine: EngineOptions) -> int:
+    """Return the most local workers in which the runs of a request will train, before these have been planned."""
+    n_runs = len(request.sources) * (request.options.seeds or 1)
+    if engine.engine != "local" or not all(_is_on_cpu(adapted.config.train) for adapted in request.adapted_configs):
+        return 0
+
+    n_workers = min(n_runs, engine.processes or default_processes())
+    return n_workers if n_workers > 1 else 0
+
+
 def run_trainings(
-    trainings: Sequence[Training], engine: EngineOptions, resume: bool
+    trainings: Sequence[Training], engine: EngineOptions, resume: bool, idle_workers: Sequence[Workers] = ()
 ) -> tuple[list[TrainedRun], Exception | None]:
     """Run all trainings, even if one fails. Return the others in their order, and the first error.
 
-    Without `resume`, all their earlier runs are deleted before the first one starts.
+    Without `resume`, all their earlier runs are deleted before the first one starts. Those of the `idle_workers`
+    that get no training are ended.
 
     Raises:
         UserError: the engine does not suit the trainings, or a node has other code or data. Nothing has been written.
@@ -56,6 +68,10 @@ def run_trainings(
     division = divide(trainings, engine)
     if division.pool is not None:
         Parcel(trainings).sealed()  # refuses what cannot be sent to a worker
+
+    n_workers = 0 if division.pool is None else division.pool.processes or 0
+    for worker in idle_workers[n_workers:]:
+        worker.close()
 
     connection = ray_connection(engine.address, engine.processes) if engine.engine == "ray" else nullcontext()
     with connection, catch_stop_signals() as stop_requested:
@@ -70,7 +86,9 @@ def run_trainings(
         if division.pool is None:
             endings = _train_in_turn(trainings, division.shares, stop_requested)
         else:
-            endings = train_side_by_side(trainings, division.shares, division.pool, stop_requested)
+            endings = train_side_by_side(
+                trainings, division.shares, division.pool, stop_requested, idle_workers[:n_workers]
+            )
 
         runs: dict[str, TrainedRun] = {}
         errors: list[Exception] = []

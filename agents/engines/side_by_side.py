@@ -26,7 +26,7 @@ from allocenv.agents.training.signals import StopFile
 from allocenv.problems.registry import PROBLEMS, registrations
 from allocenv.utils.code.trust import is_code_trusted, trust_code
 from allocenv.utils.files.io import writing
-from allocenv.utils.processes.pickling import Parcel
+from allocenv.utils.processes.pickling import Parcel, UnpicklableError
 from allocenv.utils.processes.pool import ChunkResult, PreparedJob, WorkerPool, run_chunk
 from allocenv.utils.processes.workers import Workers
 
@@ -36,15 +36,32 @@ POLL_SECONDS = 0.2
 type Ending = tuple[Training, TrainedRun | Exception | None]
 
 
+@contextmanager
+def early_workers(n_workers: int) -> Iterator[list[Workers]]:
+    """Start workers for `train_side_by_side`. They import torch while the block is still planning their trainings."""
+    with ExitStack() as resources:
+        workers = [resources.enter_context(Workers(_import_this_module, 1)) for _ in range(n_workers)]
+        with suppress(UnpicklableError):  # a module was edited, so the trainings will take turns
+            for worker in workers:
+                worker.submit()
+        yield workers
+
+
+def _import_this_module() -> None:
+    """Do nothing. To find this function, a worker has to import all that a training needs."""
+
+
 def train_side_by_side(
     trainings: Sequence[Training],
     shares: Sequence[EngineOptions],
     engine: EngineOptions,
     stop_requested: threading.Event,
+    idle_workers: Sequence[Workers],
 ) -> Generator[Ending]:
     """Run the trainings in an engine's workers, each with its share of processes, and yield each as it ends.
 
-    After a request to stop, no further one starts, and those that are training write a checkpoint.
+    The `idle_workers`, from `early_workers`, are used first. After a request to stop, no further training starts, and
+    those that are running write a checkpoint.
     """
     out = common_folder([training.rivals.problem_folder for training in trainings])
     with writing(out):
@@ -52,7 +69,7 @@ def train_side_by_side(
 
     with temporary_folder, ExitStack() as resources:
         job = RunsJob(trainings, shares, out / Path(temporary_folder.name).name)
-        slots = _Slots(job, distinct_configs(trainings), engine, resources)
+        slots = _Slots(job, distinct_configs(trainings), engine, idle_workers, resources)
         relay = resources.enter_context(Relay(trainings, job.message_folder))
 
         waiting = deque(longest_first(trainings))  # so that no long one runs alone at the end
@@ -124,7 +141,14 @@ class RunsJob:
 class _Slots:
     """The places in which trainings run. Each local worker is a pool of its own, so that its death ends no other."""
 
-    def __init__(self, job: RunsJob, configs: Sequence[RunConfig], engine: EngineOptions, resources: ExitStack) -> None:
+    def __init__(
+        self,
+        job: RunsJob,
+        configs: Sequence[RunConfig],
+        engine: EngineOptions,
+        idle_workers: Sequence[Workers],
+        resources: ExitStack,
+    ) -> None:
         self.running: dict[int, tuple[WorkerPool, Future[ChunkResult], Future[ChunkResult]]] = {}
         self._free: list[WorkerPool]
 
@@ -133,7 +157,10 @@ class _Slots:
             self._free = len(job.shares) * [resources.enter_context(pool)]
         else:
             work = partial(run_chunk, PreparedJob(job))
-            self._free = [resources.enter_context(Workers(work, 1)) for _ in range(engine.processes or 1)]
+            workers = [*idle_workers, *(Workers(work, 1) for _ in range((engine.processes or 1) - len(idle_workers)))]
+            for worker in workers:
+                resources.enter_context(worker).assign(work)
+            self._free = list(workers)
 
     @property
     def has_room(self) -> bool:

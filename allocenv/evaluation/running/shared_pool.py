@@ -62,6 +62,8 @@ class SharedPool:
 
         inputs = [plan.job.setting.problem for plan in self.plans]
         with self.engine.pool(_AllJobs(jobs), None, len(self._tasks), is_lazy=True, inputs=inputs) as pool:
+            if len({index for index, _ in self._tasks}) > 1:
+                pool.submit([])  # several problems always repay the start of the workers
             yield from run_tasks(pool, self._tasks, group_of=_group_of)
 
     def _store(self, results: dict[_Task, TaskResult]) -> None:

@@ -171,7 +171,10 @@ class _ThisProcess:
 
 
 class _LazyPool:
-    """A pool that runs a chunk here unless a worker is ready for it. So the workers' start delays nothing."""
+    """A pool that runs a chunk here unless a worker is ready for it. So the workers' start delays nothing.
+
+    They start once the work has proved long, or when an empty chunk announces that it will be.
+    """
 
     def __init__(self, work: Work, workers: Workers) -> None:
         self.this_process = _ThisProcess(work)
@@ -183,7 +186,7 @@ class _LazyPool:
         self._running: list[Future[ChunkResult]] = []
 
     def submit(self, tasks: Sequence[Task]) -> Future[ChunkResult]:
-        if self._start is None and self._seconds_until_start <= 0:
+        if self._start is None and (self._seconds_until_start <= 0 or not tasks):
             self._start_workers()
 
         if self._has_ready_worker():

@@ -115,13 +115,23 @@ class Workers:
         """
         parcel = Parcel(arguments).sealed()
         if self._executor is None:
-            self._modules = _ParentModules(set(own_module_files()), time.time())
-            refuse_edited(edited_modules())
+            self._note_modules()
             self._executor = _create_executor(self.function, self.n_workers)
 
         with _stop_signals_blocked():  # the first call starts the processes
             future: Future[Any] = self._executor.submit(_call, parcel, is_code_trusted(), self._modules)
         return future
+
+    def assign(self, function: Callable[..., Any]) -> None:
+        """Give a single worker another function. It keeps what it has imported. Raises as `submit` does."""
+        assert self.n_workers == 1, "a call cannot be sent to each of several workers"
+        self.function = function
+        if self._executor is not None:
+            self._note_modules()
+            try:
+                self._executor.submit(pickle.loads, _pickled_start(function))
+            except BrokenProcessPool:  # the worker has died without any work, and the next call starts another
+                self.close()
 
     def close(self) -> None:
         """Kill the workers. An orderly exit would wait for their tasks, and for any thread of a user's library."""
@@ -136,6 +146,10 @@ class Workers:
         self.close()
         if isinstance(error, BrokenProcessPool):
             raise _explain_death(error)
+
+    def _note_modules(self) -> None:
+        self._modules = _ParentModules(set(own_module_files()), time.time())
+        refuse_edited(edited_modules())
 
 
 @contextmanager
@@ -185,8 +199,12 @@ def _create_executor(function: Callable[..., Any], n_workers: int) -> Any:
 
     # loky would replace a worker that has grown by 300 MB, as one does that imports torch for a later task.
     variables = dict.fromkeys(THREAD_VARIABLES, "1") | {"LOKY_MAX_MEMORY_LEAK_SIZE": str(sys.maxsize)}
-    start = pickle.dumps(_Start(Parcel(function), sys.path))
+    start = _pickled_start(function)
     return loky.ProcessPoolExecutor(n_workers, initializer=pickle.loads, initargs=(start,), env=variables)
+
+
+def _pickled_start(function: Callable[..., Any]) -> bytes:
+    return pickle.dumps(_Start(Parcel(function), sys.path))
 
 
 @dataclass(frozen=True)

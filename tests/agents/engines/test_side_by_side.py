@@ -14,7 +14,7 @@ from stable_baselines3.common.logger import Logger
 
 import allocenv
 from allocenv.agents.config import RunConfig, TrainConfig
-from allocenv.agents.engines import scheduler
+from allocenv.agents.engines import planning, scheduler
 from allocenv.agents.engines.builders import agent_builder
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.engines.trainings import Training, longest_first
@@ -22,6 +22,7 @@ from allocenv.agents.files.checkpoint import Checkpoints, read_header
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.core.batch import Batch
 from allocenv.utils.errors import UserError
+from allocenv.utils.processes import workers
 from tests.support.due_dates import DUE_DATES
 from tests.support.machines import MACHINES, Machines
 from tests.support.waiting import HUNG, wait_until
@@ -150,6 +151,19 @@ def test_a_training_among_several_has_the_weights_and_the_verdict_that_it_has_al
         assert Path(f"{alone}/config.toml").is_file()
     with pytest.raises(UserError, match=r"Take one, as in result\.problems"):
         allocenv.load(together)
+
+
+@pytest.mark.slow
+def test_the_workers_start_while_the_runs_are_planned(tiny_file, monkeypatch):
+    events = []
+    for module, name in [(workers, "_create_executor"), (planning, "plan_trainings")]:
+        plain = getattr(module, name)
+        monkeypatch.setattr(module, name, lambda *given, name=name, plain=plain: events.append(name) or plain(*given))
+
+    result = allocenv.train(tiny_file(n_eval_episodes=1), seeds=3, processes=2, progress=False)
+
+    assert len(result.runs) == 3
+    assert events == ["_create_executor", "_create_executor", "plan_trainings"]
 
 
 @pytest.mark.slow

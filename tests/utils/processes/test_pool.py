@@ -95,6 +95,9 @@ def test_a_lazy_pool_starts_no_worker_for_quick_work():
         assert set(collected(run_tasks(pool, TASKS)).values()) == {os.getpid()}
         assert not pool.workers.has_started
 
+        pool.submit([])  # long work is announced
+        assert pool.workers.has_started
+
 
 def test_a_lazy_pool_works_here_until_a_worker_is_ready_and_whenever_that_is_busy(monkeypatch, tmp_path):
     monkeypatch.setattr("allocenv.utils.processes.pool.PATIENCE_SECONDS", 0.0)

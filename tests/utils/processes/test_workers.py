@@ -138,3 +138,11 @@ def test_a_busy_worker_ends_with_its_parent(is_killed):
 
     # The output ends only when the worker, which shares it, has ended too.
     assert parent.communicate(timeout=PATIENCE_SECONDS) == ("", None)
+
+
+def test_a_worker_takes_another_function_without_starting_again():
+    with Workers(os.getpid, 1) as workers:
+        pid = workers.submit().result()
+        workers.assign(lambda offset: os.getpid() + offset)
+
+        assert workers.submit(1).result() == pid + 1
