@@ -59,7 +59,7 @@ def start(cache, code="play()"):
 
 def helpers_of(process):
     with suppress(psutil.Error):
-        return [child for child in psutil.Process(process.pid).children() if "popen_loky" in " ".join(child.cmdline())]
+        return [child for child in psutil.Process(process.pid).children() if "LokyProcess" in " ".join(child.cmdline())]
 
 
 def has_ended(process):
@@ -105,8 +105,9 @@ def test_a_command_in_one_process_starts_no_helper(tmp_path):
 @pytest.mark.parametrize("stop", [pytest.param("interrupt", marks=pytest.mark.posix("signals")), "kill"])
 def test_no_helper_outlives_its_parent_and_the_next_start_works(alone, stop, tmp_path):
     process = start(tmp_path, "import signal; signal.signal(signal.SIGINT, signal.default_int_handler); play()")
-    wait_until(lambda: helpers_of(process) and any(tmp_path.rglob("*.kernel")))
-    children = psutil.Process(process.pid).children(recursive=True)
+    parent = psutil.Process(process.pid)
+    wait_until(lambda: len(parent.children()) > 2 and any(tmp_path.rglob("*.kernel")))  # two may be resource trackers
+    children = parent.children(recursive=True)
 
     if stop == "kill":
         process.kill()
@@ -123,6 +124,7 @@ def test_a_script_does_not_wait_for_its_helpers_when_it_ends(tmp_path):
     assert not list(tmp_path.rglob("_observe-*.kernel"))
 
 
+@pytest.mark.posix("the command lines of loky's workers")
 def test_a_helper_that_dies_costs_only_time(alone, tmp_path):
     process = start(tmp_path)
 
