@@ -16,7 +16,7 @@ from allocenv.utils.processes.pickling import UnpicklableError
 from allocenv.utils.processes.workers import Workers
 
 # A validation is slow if it takes this share of the time between two. Only then does a worker save time.
-SLOW_SHARE = 0.02
+SLOW_SHARE = 0.05
 PATIENCE_SECONDS = 1.0  # a worker is started once slow validations have taken this long
 
 
