@@ -3,6 +3,7 @@ PYTHON ?= python$(shell cat .python-version)
 VENV := .venv
 BIN := $(VENV)/bin
 PIP_MARK := $(VENV)/.installed-pip
+COMPILER_MARK := $(VENV)/.installed-compiler
 LIBRARY_MARK := $(VENV)/.installed-library
 TEST_MARK := $(VENV)/.installed-test
 MARK := $(VENV)/.installed
@@ -18,9 +19,10 @@ unexport PYTHONDONTWRITEBYTECODE
 # TIMES names a file for the CPU time of every test.
 PYTEST_OPTIONS := -q -n $(WORKERS) --dist loadgroup $(if $(TIMES),--times='$(TIMES)')
 NOTEBOOK_OPTIONS := --nbmake --nbmake-timeout=900
-PYTEST = PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin" $(BIN)/python -m pytest $(PYTEST_OPTIONS)
+# pytest has a process on every core. The threads of torch would only wait for each other, at full load.
+PYTEST = OMP_NUM_THREADS=1 PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin" $(BIN)/python -m pytest $(PYTEST_OPTIONS)
 
-.PHONY: setup kubernetes server trl sphinx demo demo-notice demo-commands test test-all kernels kernel-list check constraints bench readme notebooks docs clean
+.PHONY: setup kubernetes server trl sphinx demo demo-notice demo-kernels demo-commands test test-all kernels kernel-list check constraints bench readme notebooks docs clean
 .DEFAULT_GOAL := help
 
 help:  ## what there is
@@ -34,6 +36,11 @@ $(PIP_MARK): constraints.txt pyproject.toml setup.py
 			"Name another one, as in: make $(MAKECMDGOALS) PYTHON=/path/to/python3.14" >&2; exit 2; }
 	$(PYTHON) -m venv $(VENV)
 	$(INSTALL) pip==26.3.1
+	@touch $@
+
+# The kernels of the environments need no more than these.
+$(COMPILER_MARK): $(PIP_MARK)
+	$(INSTALL) numba gymnasium filelock lazy-loader platformdirs psutil
 	@touch $@
 
 $(LIBRARY_MARK): $(PIP_MARK)
@@ -69,11 +76,18 @@ $(DOCS_MARK): $(MARK)
 DEMO_CONFIGS := vm storage task task/maskable_ppo budget
 DEMO_RUNS := out/demo/runs
 
-demo: demo-notice demo-commands  ## run the README's commands: train on all four problems, and compare with the heuristics
+demo: demo-notice $(COMPILER_MARK)  ## run the README's commands: train on all four problems, and compare with the heuristics
+	@$(MAKE) --no-print-directory --jobs=2 demo-commands demo-kernels
 
 demo-notice:
 	@echo 'The demo installs allocenv and trains five agents from scratch. That takes five to ten minutes on two cores.'
 	@echo 'If you stop it, `make demo` goes on where it stopped. To start over, delete out/demo.'
+
+# This uses the core that pip leaves idle. It may fail, since `train` compiles whatever is missing.
+# Without `exec`, it would outlive a make that is terminated.
+demo-kernels:
+	-@exec $(BIN)/python -c 'from allocenv.jit.ahead import compile_jobs; \
+		compile_jobs(f"train {name}/two_stage" for name in ("vm", "storage", "task", "budget"))' >$(VENV)/demo-kernels.log 2>&1
 
 # Only `compare` prints its table. The progress of the other two commands goes to stderr, as do their errors.
 demo-commands: $(LIBRARY_MARK)

@@ -129,6 +129,17 @@ def side_by_side(dispatcher: Any, argument_types: ArgumentTypes) -> Iterator[Non
         yield
 
 
+def compile_jobs(jobs: Iterable[str]) -> None:
+    """Compile the kernels of these listed jobs here, without running them. Those that cannot be imported are left out.
+
+    `make demo` calls this while pip is still installing torch.
+    """
+    expected_jobs.update(jobs)
+    _backlog.expect(None)
+    while _backlog.compile_one(_backlog.pending):
+        pass
+
+
 def _work_towards(name: str, argument_types: ArgumentTypes, folder: Path) -> None:
     """Compile a kernel and its callees. While other processes have all of those in hand, compile later kernels."""
     wanted = None

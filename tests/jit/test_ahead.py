@@ -92,6 +92,14 @@ def test_processes_that_start_together_share_the_cores_and_the_work(alone, tmp_p
     assert sum(report["n_helpers"] for report in reports) < 4  # on its own, each would start two
 
 
+def test_a_job_is_compiled_in_advance_as_far_as_that_works_without_torch(alone, tmp_path):
+    code = "from allocenv.jit.ahead import compile_jobs; compile_jobs(['train budget/two_stage']); play()"
+
+    report = play(tmp_path, f"sys.modules['torch'] = None; {code}")
+
+    assert report == {"digest": alone["digest"], "n_helpers": 0, "n_compiled": 0}
+
+
 def test_a_child_process_starts_no_helper(tmp_path):
     assert play(tmp_path, "multiprocessing.parent_process = object; play()")["n_helpers"] == 0
 
