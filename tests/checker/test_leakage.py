@@ -24,8 +24,8 @@ from allocenv.core.batch import Batch
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.evaluation.running import checks
-from allocenv.evaluation.running.runner import evaluate_method
 from allocenv.heuristics import GENERAL_SOLVERS
+from allocenv.playing.runner import evaluate_method
 from allocenv.problems.registry import PROBLEMS, make_problem, solvers_of
 from allocenv.problems.storage.instances.sets import Window
 from allocenv.utils.hashing import fingerprint

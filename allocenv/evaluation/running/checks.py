@@ -21,8 +21,8 @@ from allocenv.core.solving.episode_rule import EpisodeRule, EpisodeRulePolicy
 from allocenv.evaluation.inputs.setting import Setting, problem_for
 from allocenv.evaluation.kinds import ORACLE
 from allocenv.evaluation.running.job import BUILT_IN_PREFIX, EvaluationJob
-from allocenv.evaluation.running.runner import Method, MethodRunner
 from allocenv.heuristics import GENERAL_SOLVERS
+from allocenv.playing.runner import Method, MethodRunner
 from allocenv.problems.registry import built_in, is_user_defined, registrations, solvers_of, spec_of
 from allocenv.utils.code.source_files import LIBRARY, top_level
 from allocenv.utils.notes import Note, Weight

@@ -18,7 +18,7 @@ from allocenv.evaluation.files.result_files import FILE, read_results, with_plan
 from allocenv.evaluation.files.saving import UNFINISHED
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.running.job import EvaluationJob
-from allocenv.evaluation.running.runner import run_methods
+from allocenv.playing.runner import run_methods
 from allocenv.problems.registry import built_in, spec_of
 from allocenv.utils.code.provenance import code_fingerprint, machine
 from allocenv.utils.code.source_files import file_fingerprint

@@ -22,7 +22,7 @@ from allocenv.evaluation.files.result_files import EPISODE_PICTURES
 from allocenv.evaluation.files.saving import PictureFile, chart_files
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.running.objective_chart import Line, ObjectiveChart
-from allocenv.evaluation.running.runner import MethodRunner
+from allocenv.playing.runner import MethodRunner
 from allocenv.problems.registry import spec_of
 from allocenv.utils.display.plotting import name_figure, pixels_to_png, side_by_side, to_pixels
 

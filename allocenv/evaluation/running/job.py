@@ -28,8 +28,8 @@ from allocenv.evaluation.inputs.baselines import (
     unsuited_agent,
 )
 from allocenv.evaluation.inputs.setting import Setting, problem_for
-from allocenv.evaluation.running.collecting import ShowProgress, no_progress
-from allocenv.evaluation.running.runner import Method, MethodRunner, WorkItem
+from allocenv.playing.collecting import ShowProgress, no_progress
+from allocenv.playing.runner import Method, MethodRunner, WorkItem
 from allocenv.problems.dependencies import reuse_key
 from allocenv.problems.environment_ids import environment_id_of, is_other_version, recorded_id
 from allocenv.problems.registry import registrations, spec_of

@@ -9,7 +9,7 @@ from allocenv.core.reporting.rows import Row, methods_of
 from allocenv.evaluation.inputs.setting import problem_for
 from allocenv.evaluation.kinds import AGENT_SEARCHES, search_row
 from allocenv.evaluation.running.job import EvaluationJob
-from allocenv.evaluation.running.runner import Method
+from allocenv.playing.runner import Method
 from allocenv.problems.registry import built_in, spec_of
 from allocenv.utils.notes import Note, Weight
 

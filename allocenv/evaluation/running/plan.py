@@ -13,10 +13,10 @@ from allocenv.evaluation.results import Results
 from allocenv.evaluation.running.assembling import results_without_rows
 from allocenv.evaluation.running.checks import agents_in_this_process, check_leakage, check_users_views
 from allocenv.evaluation.running.closing import closing_rows, read_closing, reuse_details, row_keys
-from allocenv.evaluation.running.collecting import ShowProgress
 from allocenv.evaluation.running.job import EvaluationJob
 from allocenv.evaluation.running.reuse import BaselineCache
-from allocenv.evaluation.running.runner import MethodRunner
+from allocenv.playing.collecting import ShowProgress
+from allocenv.playing.runner import MethodRunner
 from allocenv.utils.display.console import report_console
 from allocenv.utils.notes import Note
 from allocenv.utils.processes.pool import TaskName

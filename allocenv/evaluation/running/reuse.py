@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from allocenv.core.reporting.rows import Row
-from allocenv.evaluation.running.runner import MethodRunner
+from allocenv.playing.runner import MethodRunner
 from allocenv.problems.dependencies import reuse_key
 from allocenv.utils.code.provenance import machine
 from allocenv.utils.hashing import fingerprint, ignored_fields

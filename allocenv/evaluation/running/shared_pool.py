@@ -11,7 +11,7 @@ from allocenv.agents.engines.options import EngineOptions
 from allocenv.evaluation.running.checks import agents_in_this_process
 from allocenv.evaluation.running.job import WorkerJob
 from allocenv.evaluation.running.plan import EvaluationPlan
-from allocenv.evaluation.running.runner import WorkItem
+from allocenv.playing.runner import WorkItem
 from allocenv.utils.processes.pickling import Parcel
 from allocenv.utils.processes.pool import PreparedJob, TaskName, TaskResult, Work, run_tasks
 

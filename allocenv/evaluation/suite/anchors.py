@@ -16,8 +16,8 @@ from allocenv.core.problem.interface import with_interface
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.core.reporting.statistics import one_per_source
 from allocenv.evaluation.inputs.baselines import available_baselines, takes_one_pass
-from allocenv.evaluation.running.runner import Method, run_methods
 from allocenv.evaluation.suite.task import SYNTHETIC, Task, Variation
+from allocenv.playing.runner import Method, run_methods
 from allocenv.utils.code.provenance import code_fingerprint
 from allocenv.utils.errors import UserError
 from allocenv.utils.files.io import read_json_object

@@ -15,7 +15,6 @@ from allocenv.agents.nn.random_state import preserve_rng_state
 from allocenv.agents.nn.threads import one_thread
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.reporting.statistics import one_per_source
-from allocenv.evaluation.running.runner import MAX_ERROR_LENGTH
 from allocenv.evaluation.suite.algorithms import Algorithm
 from allocenv.evaluation.suite.anchors import anchors_of, validate_anchors_hold
 from allocenv.evaluation.suite.curve import CurveRecorder, curve_task
@@ -24,6 +23,7 @@ from allocenv.evaluation.suite.meter import Meter, metering
 from allocenv.evaluation.suite.records import TRAINING, Record, read_record, record_file, run_folder
 from allocenv.evaluation.suite.task import SYNTHETIC, Task
 from allocenv.evaluation.suite.training_task import TrainingRun
+from allocenv.playing.runner import MAX_ERROR_LENGTH
 from allocenv.problems.environment_ids import recorded_id
 from allocenv.problems.registry import PROBLEMS
 from allocenv.utils.errors import UserError, WriteError, is_bug, one_line

@@ -16,8 +16,8 @@ from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation import kinds
 from allocenv.evaluation.files.saving import PictureFile, chart_files
 from allocenv.evaluation.results import Results
-from allocenv.evaluation.running.collecting import RowProgress, collect_rows
-from allocenv.evaluation.running.profiling import Usage
+from allocenv.playing.collecting import RowProgress, collect_rows
+from allocenv.playing.profiling import Usage
 from allocenv.problems.registry import REGISTRY
 from allocenv.problems.voting.evaluation.curves import (
     BUDGETS,

@@ -10,8 +10,8 @@ import pytest
 
 from allocenv.core.solving import clock
 from allocenv.core.solving.solver import SolverOptions
-from allocenv.evaluation.running.profiling import Usage
 from allocenv.planner import as_solver
+from allocenv.playing.profiling import Usage
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.utils.pause import paused

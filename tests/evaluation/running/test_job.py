@@ -11,7 +11,7 @@ import allocenv
 from allocenv.evaluation.inputs.against import parse_against
 from allocenv.evaluation.inputs.setting import choose_setting
 from allocenv.evaluation.running.job import EvaluationJob, WorkerJob
-from allocenv.evaluation.running.runner import WorkItem
+from allocenv.playing.runner import WorkItem
 
 pytestmark = pytest.mark.slow
 

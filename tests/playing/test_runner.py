@@ -9,9 +9,9 @@ import pytest
 from allocenv.core.reporting.rows import methods_of
 from allocenv.core.solving import clock
 from allocenv.core.solving.solver import Solution, SolverOptions
-from allocenv.evaluation.running.collecting import collect_rows
-from allocenv.evaluation.running.runner import Method, MethodRunner, run_methods
 from allocenv.heuristics import GENERAL_SOLVERS
+from allocenv.playing.collecting import collect_rows
+from allocenv.playing.runner import Method, MethodRunner, run_methods
 from allocenv.utils.code.provenance import machine
 from allocenv.utils.errors import UserError
 from allocenv.utils.processes.pool import local_pool

@@ -22,9 +22,8 @@ from allocenv.core.solving.clock import counted, ran_out_of
 from allocenv.core.solving.replay import replay
 from allocenv.core.solving.rollout import BATCH_INSTANCES, PolicySolver, graph_batch_size
 from allocenv.core.solving.solver import BatchSolver, Replay, Solution, Solver, SolverOptions
-from allocenv.evaluation import kinds
-from allocenv.evaluation.running.collecting import RowListener, collect_rows
-from allocenv.evaluation.running.profiling import Usage
+from allocenv.playing.collecting import RowListener, collect_rows
+from allocenv.playing.profiling import Usage
 from allocenv.problems.registry import spec_of
 from allocenv.utils.code.source_files import is_library_code
 from allocenv.utils.errors import is_bug, one_line
@@ -38,7 +37,7 @@ class Method:
     """A solver or a policy in an evaluation."""
 
     solvers: Sequence[Solver]  # one, or one for each training run of an agent
-    kind: str = kinds.HEURISTIC
+    kind: str = "heuristic"  # as a table shows it
     limit: float = np.inf  # in seconds of the counted clock
     problem: Problem | None = None  # the problem with the method's own `interface_params`, if they differ
     batch_solvers: Sequence[BatchSolver] = ()  # if given, the runner calls them in place of `solvers`

@@ -1,0 +1,1 @@
+"""Playing methods on instances, for training, evaluation and the benchmark alike. Start at `runner.py`."""
