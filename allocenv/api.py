@@ -28,7 +28,6 @@ from allocenv.evaluation.inputs.subjects import Subject, find_subjects
 from allocenv.evaluation.inputs.train_results import all_runs, runs_apart
 from allocenv.evaluation.kinds import BEAM, NAIVE, SAMPLED
 from allocenv.evaluation.results import Results, ResultsByProblem
-from allocenv.evaluation.running.closing import closing_folder
 from allocenv.evaluation.running.folders import folder_beside_runs, folders_in
 from allocenv.evaluation.running.job import EvaluationJob
 from allocenv.evaluation.running.repeating import evaluate_command
@@ -256,8 +255,8 @@ def evaluate(
     Each agent plays one episode per instance with its most likely actions, and the environment replays every plan to
     check it. Everything but the measured times is reproducible.
 
-    The baselines' results on a built-in problem are kept in the user's cache, and reused for the same instances,
-    parameters, limit and version of the code. Those on a problem or subclass of your own are always computed again.
+    On a built-in problem, the rows of baselines and of agents that run no code of yours are kept in the user's cache.
+    They are reused for the same instances, parameters, weights, limit and version. All others are always played again.
     The variable `ALLOCENV_RESULT_CACHE_MB` limits its size (default: 200), and 0 switches it off.
 
     Args:
@@ -290,7 +289,6 @@ def evaluate(
         samples: gives the row `NAME_sampled` with this many episodes, in place of a time limit. The first is greedy.
         beam_width: gives the row `NAME_beam` with this width, in place of a time limit.
         save: whether the results of runs go into `~evaluations` in their problem's folder, if there is no `out`.
-            The rows that `train` has saved there are then reused, if nothing has changed since.
         show: whether to print the table, even if its files cannot be written.
         details: whether to print it with the scores, the times, the problem's own columns and all notes.
         progress: whether to show a progress bar.
@@ -384,10 +382,7 @@ def evaluate(
         if out is not None:
             folders = folders_in(jobs, _expanded(out))
         elif save:
-            folders = [
-                closing_folder(job, reference, subject.evaluations_folder) or folder_beside_runs(subject, job)
-                for subject, job in zip(subjects, jobs, strict=True)
-            ]
+            folders = list(map(folder_beside_runs, subjects, jobs, strict=True))
         return run_jobs(jobs, engine_options, reference, folders, show or details, details)
 
 

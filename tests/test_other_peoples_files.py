@@ -104,7 +104,7 @@ def test_a_repeated_benchmark_keeps_the_files_of_a_users_algorithm():
 
 
 def test_a_cache_of_results_removes_only_its_shards():
-    cache = ResultCache(Path("shards"), "key", print)
+    cache = ResultCache(Path("shards"), "key")
     cache.write({"task": 1})
     write_atomically(cache.folder / "notes.json", WORK)
 

@@ -6,36 +6,32 @@ under the counted clock, so the baselines are the same in every run, on any mach
 left to `evaluate`: in the time that a training can spare, they would look weaker than they are.
 """
 
-import functools
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import wait
-from contextlib import AbstractContextManager, nullcontext, suppress
+from dataclasses import replace
 from itertools import starmap
 from pathlib import Path
-from typing import NamedTuple, TypedDict
+from typing import NamedTuple
 
 import numpy as np
-from filelock import FileLock
 
 from allocenv.agents.training.validation import INVALID, OBJECTIVE, RETURN, SCORE, Metrics, Validation
 from allocenv.checker.leakage import describe_warning, own_rule_warnings
-from allocenv.core import Instance, Problem
+from allocenv.core import Problem
 from allocenv.core.problem.interface import with_interface
+from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.score import Scale
 from allocenv.core.reporting.statistics import means_by_name
 from allocenv.core.solving.clock import counted
 from allocenv.core.solving.replay import replay
-from allocenv.core.solving.rollout import BATCH_INSTANCES
 from allocenv.core.solving.solver import BOUND_TOLERANCE, ORACLE, Solution, SolverOptions, SolverSpec
 from allocenv.heuristics import GENERAL_SOLVERS, ORACLE_GREEDY
-from allocenv.problems.dependencies import reuse_key
+from allocenv.playing.runner import Method, MethodRunner
+from allocenv.playing.store import RowStore
 from allocenv.problems.registry import registrations, solvers_of, spec_of
 from allocenv.problems.score_scale import scale_methods
 from allocenv.problems.variants import control_class, control_of
-from allocenv.utils.hashing import fingerprint
 from allocenv.utils.processes.pickling import UnpicklableError
-from allocenv.utils.processes.pool import local_pool
-from allocenv.utils.processes.task_cache import ResultCache, run_resumable
 from allocenv.utils.processes.workers import Workers
 
 #: The kinds of solvers, in the order in which they run. The first two make the scale.
@@ -116,14 +112,6 @@ def play_rule(validation: Validation, name: str) -> tuple[Problem, Solution]:
     return with_interface(validation.problem, spec.interface), solution
 
 
-class _InstanceResult(TypedDict):
-    """The results of all solvers on one instance, cached as JSON."""
-
-    objectives: dict[str, float]  # by solver; infinite for an invalid plan, and for an unproven optimum
-    bound: float | None  # the highest lower bound
-    behaviour: dict[str, dict[str, float]]  # the metrics of each rule with a valid plan
-
-
 def _compute_baselines(
     validation: Validation, cache_folder: Path | None, registrations: Sequence[Callable[[], object]] = ()
 ) -> BaselineResults:
@@ -136,46 +124,28 @@ def _compute_baselines(
         for kind, solvers in _solvers_by_kind(control_of(validation.given_problem)).items()
     }
 
-    baselines = _choose_baselines(_solve_all(validation, solvers_by_kind, cache_folder), solvers_by_kind)
+    baselines = _choose_baselines(validation, _play_all(validation, solvers_by_kind, cache_folder), solvers_by_kind)
     return baselines._replace(left_out=tuple(starmap(describe_warning, warnings.items())))
 
 
-def _solve_all(
-    validation: Validation, solvers_by_kind: _SolversByKind, cache_folder: Path | None
-) -> list[_InstanceResult]:
-    """Return the solvers' results on each instance, from the cache as far as it has them."""
-    cache = None
-    lock: AbstractContextManager[object] = nullcontext()
-    if cache_folder is not None and (problem_key := reuse_key(validation.given_problem)):
-        settings = (
-            {kind: list(solvers) for kind, solvers in solvers_by_kind.items()},
-            validation.instances,
-            problem_key,
-        )
-        cache = ResultCache(cache_folder, fingerprint(settings), lambda message: None)
+def _play_all(validation: Validation, solvers_by_kind: _SolversByKind, cache_folder: Path | None) -> list[Row]:
+    """Play the solvers as `evaluate` does, on instances labelled by their index. An exact one gets the best start."""
+    problem = control_of(validation.problem)
+    instances = [(str(index), instance) for index, instance in enumerate(validation.instances)]
 
-        # Of the seeds that train side by side, one computes the results, and the others then read them.
-        with suppress(OSError):  # the home folder may be read-only
-            cache.folder.mkdir(parents=True, exist_ok=True)
-            lock = FileLock(cache.folder / "solving.lock").acquire()
+    def play(specs: Mapping[str, SolverSpec], limit: float, starts: Mapping[str, Solution]) -> list[Row]:
+        methods = {name: replace(Method.of(name, spec, problem, limit), starts=starts) for name, spec in specs.items()}
+        identities = {name: (name, [start.actions for start in starts.values()]) for name in methods}
+        runner = MethodRunner(problem, instances, [methods], catches_errors=False)
+        return RowStore(runner, range(1), identities, cache_folder).play_here()
 
-    @functools.cache
-    def solve_batch(first: int) -> dict[str, Sequence[Solution]]:
-        return _solve_batch(validation, first, solvers_by_kind)
+    rows = play({name: spec for kind in KINDS[:-1] for name, spec in solvers_by_kind[kind].items()}, np.inf, {})
 
-    def solve_instance(task: str) -> _InstanceResult:
-        index = int(task)
-        offset = index % BATCH_INSTANCES
-        known = {name: solutions[offset] for name, solutions in solve_batch(index - offset).items()}
-        return _solve_instance(validation, index, solvers_by_kind, known)
-
-    tasks = [str(index) for index in range(len(validation.instances))]
-    result_by_task: dict[str, _InstanceResult] = {}
-    with lock, local_pool(solve_instance) as pool:
-        for new_results in run_resumable(pool, tasks, cache):
-            result_by_task.update(new_results)
-
-    return [result_by_task[task] for task in tasks]
+    starts: dict[str, Solution] = {}
+    for row in sorted(rows, key=lambda row: row.objective):
+        if row.instance not in starts and row.legal and (plan := row.plan) is not None:
+            starts[row.instance] = Solution(plan, row.objective, found_by=row.method)
+    return rows + play(solvers_by_kind["exact"], EXACT_SECONDS / len(instances), starts)
 
 
 def _solvers_by_kind(problem: Problem) -> _SolversByKind:
@@ -220,87 +190,36 @@ def _ceilings(problem: Problem, specs: Mapping[str, SolverSpec]) -> dict[str, So
     return {name: specs[name]} if name in oracles or specs[name].role == "quick" else {}
 
 
-def _solve_batch(validation: Validation, first: int, solvers_by_kind: _SolversByKind) -> dict[str, Sequence[Solution]]:
-    """Return the solutions of a batch of instances, by those solvers that can play them side by side."""
-    problem = control_of(validation.problem)
-    instances = validation.instances[first : first + BATCH_INSTANCES]
-    return {
-        name: spec.batch_solver(with_interface(problem, spec.interface), instances)
-        for solvers in solvers_by_kind.values()
-        for name, spec in solvers.items()
-        if spec.batch_solver is not None
-    }
+def _behaviour(validation: Validation, row: Row, spec: SolverSpec) -> dict[str, float]:
+    """Return the metrics of a rule's row besides its objective, as a validation reports them for an agent."""
+    metrics = row.metrics
+    is_variant = control_class(type(validation.problem)) is not type(validation.problem)
+    if is_variant and row.plan is not None:  # it may have metrics that its control lacks
+        problem = with_interface(validation.problem, spec.interface)
+        metrics = replay(problem, validation.instances[int(row.instance)], row.plan).metrics
+
+    returns = {} if np.isnan(row.total_reward) else {RETURN: row.total_reward}
+    return {name: float(value) for name, value in metrics.items() if name != OBJECTIVE} | returns | {INVALID: 0.0}
 
 
-def _solve_instance(
-    validation: Validation, index: int, solvers_by_kind: _SolversByKind, known: Mapping[str, Solution]
-) -> _InstanceResult:
-    """Run all solvers on one validation instance, apart from those whose solutions are known."""
-    problem = control_of(validation.problem)
-    instance = validation.instances[index]
-    objectives = {}
-    behaviour = {}
-    solutions = dict(known)  # the naive method may also count as a rule
-    lower_bound = spec_of(problem).lower_bound
-    bound = lower_bound(problem, instance) if lower_bound else -np.inf
-    best_solution: Solution | None = None
-    best_objective = np.inf
-
-    for kind, solvers in solvers_by_kind.items():
-        start = best_solution if kind == "exact" else None
-        seconds = EXACT_SECONDS / len(validation.instances) if kind == "exact" else np.inf
-
-        for name, spec in solvers.items():
-            options = SolverOptions(seconds, np.random.default_rng([0, index]), start)  # seeded as in an evaluation
-            with counted():
-                if name not in solutions:
-                    solutions[name] = spec.solver(with_interface(problem, spec.interface), instance, options)
-            solution = solutions[name]
-
-            # A line called `exact` is read as the optimum, so without a proof only the solver's bound is used.
-            objectives[name] = solution.objective if kind != "exact" or solution.proven else np.inf
-            bound = max(bound, solution.bound)
-            if kind == "rule" and np.isfinite(solution.objective):
-                behaviour[name] = _behaviour(with_interface(validation.problem, spec.interface), instance, solution)
-            if solution.objective < best_objective:
-                best_solution = solution
-                best_objective = solution.objective
-
-    known_bound = float(bound) if np.isfinite(bound) else None
-    return _InstanceResult(objectives=objectives, bound=known_bound, behaviour=behaviour)
-
-
-def _behaviour(problem: Problem, instance: Instance, solution: Solution) -> dict[str, float]:
-    """Return the metrics of a valid solution besides its objective, as a validation reports them for an agent."""
-    if solution.measurement is not None:
-        metrics, total_reward = solution.measurement.metrics, solution.measurement.total_reward
-    else:
-        is_variant = control_class(type(problem)) is not type(problem)  # it may have metrics that its control lacks
-        played = replay(problem, instance, solution.actions) if is_variant or not solution.played else solution.played
-        metrics, total_reward = played.metrics, played.rewards.sum(dtype=np.float64)
-
-    behaviour = {**metrics, RETURN: total_reward, INVALID: 0.0}
-    return {name: float(value) for name, value in behaviour.items() if name != OBJECTIVE and value is not None}
-
-
-def _choose_baselines(results: Sequence[_InstanceResult], solvers_by_kind: _SolversByKind) -> BaselineResults:
+def _choose_baselines(validation: Validation, rows: Sequence[Row], solvers_by_kind: _SolversByKind) -> BaselineResults:
     """Return the best solver of each kind, and the mean bound if it is below all of them."""
     name_by_kind = {}
     objectives = {}
     for kind, solvers in solvers_by_kind.items():
-        candidates = _qualifying_objectives(results, solvers)
+        candidates = _qualifying_objectives(rows, solvers, needs_proof=kind == "exact")
         if candidates:
             best_name = min(candidates, key=lambda name: candidates[name])
             name_by_kind[kind] = best_name
             objectives[best_name] = candidates[best_name]
 
-    mean_bound = _mean_bound(results)
+    mean_bound = _mean_bound(validation, rows)
     if mean_bound is not None and all(mean_bound < objective - BOUND_TOLERANCE for objective in objectives.values()):
         objectives[BOUND] = mean_bound
 
     naive = name_by_kind.get("naive")
     rule = name_by_kind.get("rule")
-    scale = Scale.between(_costs(results, naive), _costs(results, rule)) if naive and rule else None
+    scale = Scale.between(_costs(rows, naive), _costs(rows, rule)) if naive and rule else None
 
     metrics = {name: {OBJECTIVE: objective} for name, objective in objectives.items()}
     if scale is not None:
@@ -309,7 +228,9 @@ def _choose_baselines(results: Sequence[_InstanceResult], solvers_by_kind: _Solv
 
     optimum = objectives[name_by_kind["exact"]] if "exact" in name_by_kind else mean_bound
     room = _room(objectives, rule, optimum)
-    behaviour = means_by_name(result["behaviour"][rule] for result in results) if rule else {}
+    behaviour = means_by_name(
+        _behaviour(validation, row, solvers_by_kind["rule"][rule]) for row in rows if row.method == rule
+    )
     return BaselineResults(metrics, naive, rule, scale, room=room, behaviour=behaviour)
 
 
@@ -322,21 +243,25 @@ def _room(objectives: Mapping[str, float], rule: str | None, optimum: float | No
     return distance / max(abs(objectives[rule]), distance) if distance > 0 else 0.0
 
 
-def _costs(results: Sequence[_InstanceResult], solver_name: str) -> list[float]:
-    return [result["objectives"][solver_name] for result in results]
+def _costs(rows: Sequence[Row], name: str) -> list[float]:
+    return [row.objective for row in rows if row.method == name]
 
 
-def _qualifying_objectives(results: Sequence[_InstanceResult], solvers: Mapping[str, SolverSpec]) -> dict[str, float]:
-    """Return the mean objective of each solver that has a valid plan for every instance."""
-    objectives = {}
-    for name in solvers:
-        mean_objective = float(np.mean(_costs(results, name)))
-        if np.isfinite(mean_objective):
-            objectives[name] = mean_objective
-    return objectives
+def _qualifying_objectives(rows: Sequence[Row], names: Iterable[str], needs_proof: bool) -> dict[str, float]:
+    """Return the mean objective of each solver that has a valid plan for every instance.
+
+    A line called `exact` is read as the optimum, so without a proof only that solver's bound is used.
+    """
+    failed = {row.method for row in rows if not (row.legal and np.isfinite(row.objective))}
+    failed |= {row.method for row in rows if needs_proof and not row.proven}
+    return {name: float(np.mean(_costs(rows, name))) for name in names if name not in failed}
 
 
-def _mean_bound(results: Sequence[_InstanceResult]) -> float | None:
-    """Return the mean lower bound, or None if an instance has no bound."""
-    bounds = [result["bound"] for result in results if result["bound"] is not None]
-    return float(np.mean(bounds)) if len(bounds) == len(results) else None
+def _mean_bound(validation: Validation, rows: Sequence[Row]) -> float | None:
+    """Return the mean of the highest lower bounds, or None if an instance has no bound."""
+    problem = control_of(validation.problem)
+    lower_bound = spec_of(problem).lower_bound
+    bounds = [lower_bound(problem, instance) if lower_bound else -np.inf for instance in validation.instances]
+    for row in rows:
+        bounds[int(row.instance)] = max(bounds[int(row.instance)], row.bound)
+    return float(np.mean(bounds)) if np.isfinite(bounds).all() else None

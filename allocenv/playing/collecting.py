@@ -6,8 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.score import ObjectiveLabel
-from allocenv.utils.processes.pool import TaskName, TaskResult, WorkerPool
-from allocenv.utils.processes.task_cache import ResultCache, run_resumable
+from allocenv.utils.processes.pool import TaskName, TaskResult, WorkerPool, run_tasks
 
 type ShowProgress = Callable[[str, float], None]  # called with a description and the fraction completed
 type RowListener = Callable[[Row], None]
@@ -56,21 +55,12 @@ class RowProgress:
         self.show_progress(text, min(n_finished / self.n_rows, 1.0))
 
 
-def collect_rows(
-    pool: WorkerPool, tasks: Sequence[TaskName], listener: RowListener | None = None, cache: ResultCache | None = None
-) -> list[Row]:
-    """Run tasks that each return a list of `Row.to_dict()`, and return all rows in the order of the tasks.
-
-    Args:
-        pool: the pool that runs the tasks.
-        tasks: the task names.
-        listener: a function called with each row as it arrives.
-        cache: a store of finished tasks, which are not run again.
-    """
-    return receive_rows(run_resumable(pool, tasks, cache), tasks, listener)
+def collect_rows(pool: WorkerPool, tasks: Sequence[TaskName], listener: RowListener | None = None) -> list[Row]:
+    """Run tasks that each return a list of `Row.to_dict()`, and return all rows in the order of the tasks."""
+    return receive_rows(run_tasks(pool, tasks), tasks, listener)
 
 
-def receive_rows(arrivals: Arrivals, tasks: Sequence[TaskName], listener: RowListener | None) -> list[Row]:
+def receive_rows(arrivals: Arrivals, tasks: Sequence[TaskName], listener: RowListener | None = None) -> list[Row]:
     """Return the rows of these tasks, in their order. The first traceback of each method is logged as it arrives."""
     rows_by_task: dict[TaskName, list[Row]] = {}
     failed_methods = set()

@@ -11,17 +11,18 @@ import math
 import traceback
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 import numpy as np
 
 from allocenv.core import Instance, IntArray, Problem
+from allocenv.core.problem.interface import with_interface
 from allocenv.core.reporting.rows import Row, pack_plan
 from allocenv.core.solving.clock import counted, ran_out_of
 from allocenv.core.solving.replay import replay
 from allocenv.core.solving.rollout import BATCH_INSTANCES, PolicySolver, graph_batch_size
-from allocenv.core.solving.solver import BatchSolver, Replay, Solution, Solver, SolverOptions
+from allocenv.core.solving.solver import BatchSolver, Replay, Solution, Solver, SolverOptions, SolverSpec
 from allocenv.playing.collecting import RowListener, collect_rows
 from allocenv.playing.profiling import Usage
 from allocenv.problems.registry import spec_of
@@ -30,6 +31,7 @@ from allocenv.utils.errors import is_bug, one_line
 from allocenv.utils.processes.pool import TaskName, local_pool
 
 MAX_ERROR_LENGTH = 600  # the longest exception message stored in a row, in characters
+OBJECTIVE_TOLERANCES = (1e-4, 1e-6)  # relative and absolute; a solver may sum in another order or precision
 
 
 @dataclass(frozen=True)
@@ -41,10 +43,30 @@ class Method:
     limit: float = np.inf  # in seconds of the counted clock
     problem: Problem | None = None  # the problem with the method's own `interface_params`, if they differ
     batch_solvers: Sequence[BatchSolver] = ()  # if given, the runner calls them in place of `solvers`
-    is_baseline: bool = False  # it belongs to the problem, and is none of the user's agents
+    baseline_name: str = ""  # its name among the problem's solvers; empty for the user's agents
     trained_for: str = ""  # the objective of a pretrained agent
     training_params: Mapping[str, Any] | None = None  # the problem's parameters in its training
     pretrained: str = ""  # its name
+    starts: Mapping[str, Solution] = field(default_factory=dict)  # warm starts, by the label of their instance
+
+    @classmethod
+    def of(cls, name: str, spec: SolverSpec, problem: Problem, limit: float) -> Method:
+        """Return the baseline that plays one of a problem's solvers, with a time limit in counted seconds."""
+        return cls(
+            [spec.solver],
+            limit=limit,
+            problem=with_interface(problem, spec.interface),
+            batch_solvers=[spec.batch_solver] if spec.batch_solver else [],
+            baseline_name=name,
+            trained_for=spec.trained_for,
+            training_params=spec.training_params,
+            pretrained=spec.pretrained,
+        )
+
+    @property
+    def is_baseline(self) -> bool:
+        """Whether the method belongs to the problem, and is none of the user's agents."""
+        return bool(self.baseline_name)
 
 
 class WorkItem(NamedTuple):
@@ -79,11 +101,13 @@ class MethodRunner:
         problem: the problem, sized to fit the instances.
         instances: (label, instance) pairs.
         rounds: each round's methods by name. A method may appear in several rounds with different time limits.
+        catches_errors: whether a method that raises an exception gets an illegal row, so that the others can go on.
     """
 
     problem: Problem
     instances: Sequence[tuple[str, Instance]]
     rounds: Sequence[Mapping[str, Method]]
+    catches_errors: bool = True
 
     def __call__(self, task: TaskName) -> list[dict[str, Any]]:
         """Run a task, and return its rows as dictionaries."""
@@ -91,20 +115,21 @@ class MethodRunner:
 
     def run_task(self, task: WorkItem) -> list[Row]:
         """Run a task in this process."""
-        instances = self.instances[task.first : task.first + task.n_instances]
+        return [row for name in task.methods for row in self._run_method(task, name)]
 
-        all_rows = []
-        for name in task.methods:
-            method = self.rounds[task.round_index][name]
-            problem = method.problem or self.problem
-            for run, solver in enumerate(method.solvers):
-                options = SolverOptions(method.limit, np.random.default_rng([task.seed, task.first]))
-                if method.batch_solvers:
-                    rows = _evaluate_batch(problem, instances, name, method.batch_solvers[run], solver, options)
-                else:
-                    rows = [evaluate_method(problem, *instances[0], name, solver, options)]
-                all_rows += [replace(row, seed=task.seed, limit=method.limit, run=run) for row in rows]
-        return all_rows
+    def _run_method(self, task: WorkItem, name: str) -> Iterator[Row]:
+        instances = self.instances[task.first : task.first + task.n_instances]
+        method = self.rounds[task.round_index][name]
+        problem = method.problem or self.problem
+
+        for run, solver in enumerate(method.solvers):
+            rows = _evaluate_batch(problem, instances, name, method.batch_solvers[run]) if method.batch_solvers else []
+            if not rows:  # one by one, a batch's error recurs on the instances that cause it, and spares the others
+                rng = np.random.default_rng([task.seed, task.first])
+                for label, instance in instances:
+                    options = SolverOptions(method.limit, rng, method.starts.get(label))
+                    rows.append(evaluate_method(problem, label, instance, name, solver, options, self.catches_errors))
+            yield from (replace(row, seed=task.seed, limit=method.limit, run=run) for row in rows)
 
     def missing_tasks(self, names: Collection[str], seeds: range, known_rows: Sequence[Row] = ()) -> list[TaskName]:
         """Return the tasks that compute those rows of these methods that are not known yet."""
@@ -176,19 +201,14 @@ def run_methods(
 
 
 def _evaluate_batch(
-    problem: Problem,
-    instances: Sequence[tuple[str, Instance]],
-    name: str,
-    solve_batch: BatchSolver,
-    solver: Solver,
-    options: SolverOptions,
+    problem: Problem, instances: Sequence[tuple[str, Instance]], name: str, solve_batch: BatchSolver
 ) -> list[Row]:
-    """Run one method on all the instances at once. Each row gets an equal share of the time."""
+    """Run one method on all the instances at once. Each row gets an equal share of the time. A failure gives none."""
     try:
         with counted(), Usage() as usage:
             solutions = solve_batch(problem, [instance for _, instance in instances])
-    except Exception:  # one by one, the error recurs on the instances that cause it, and spares the others
-        return [evaluate_method(problem, label, instance, name, solver, options) for label, instance in instances]
+    except Exception:
+        return []
 
     rows = []
     for (label, instance), solution in zip(instances, solutions, strict=True):
@@ -199,11 +219,17 @@ def _evaluate_batch(
 
 
 def evaluate_method(
-    problem: Problem, label: str, instance: Instance, name: str, solver: Solver, options: SolverOptions
+    problem: Problem,
+    label: str,
+    instance: Instance,
+    name: str,
+    solver: Solver,
+    options: SolverOptions,
+    catches_errors: bool = True,
 ) -> Row:
     """Run one method on one instance, and let the environment judge its plan. Only the method's time is measured.
 
-    If the method raises an exception, its row is illegal and holds the message, so that the evaluation can go on.
+    If the method raises an exception and `catches_errors`, its row is illegal and holds the message.
     For a bug it also holds the traceback, which thus reaches the main process from any worker.
     """
     failure = ""
@@ -212,6 +238,8 @@ def evaluate_method(
         try:
             solution = solver(problem, instance, options)
         except Exception as error:
+            if not catches_errors:
+                raise
             message = one_line(f"{type(error).__name__}: {error}", MAX_ERROR_LENGTH)
             failure = f"no plan: {message}".removesuffix(".")
             bug_traceback = traceback.format_exc() if is_bug(error) else ""
@@ -247,12 +275,17 @@ def _row(problem: Problem, label: str, name: str, solution: Solution, replay_res
         refused=replay_result.refused,
         curves=spec_of(problem).report.curves(replay_result.state, 0),
         proven=solution.proven,
+        total_reward=float(replay_result.rewards.sum(dtype=np.float64)),
     )
     has_plan = solution.measurement is None or len(solution.actions) > 0
     row = replace(row, packed_plan=pack_plan(solution.actions)) if has_plan else replace(row, decisions=None)
     if solution.measurement is None:
-        return row
+        # A solver that misjudges its own plan has solved another problem. Its bound holds only if no plan beats it.
+        is_misjudged = row.legal and not np.isclose(row.objective, solution.objective, *OBJECTIVE_TOLERANCES)
+        bound = row.bound if row.bound <= row.objective else -np.inf
+        return replace(row, bound=bound, proven=False) if is_misjudged else row
 
     row = replace(row, legal=True, refused="")  # the empty plan that was replayed need not be a whole episode
     measurement = solution.measurement
+    row = replace(row, total_reward=np.nan if measurement.total_reward is None else float(measurement.total_reward))
     return replace(row, objective=solution.objective, metrics=measurement.metrics, curves=measurement.curves)

@@ -11,7 +11,7 @@ import pytest
 import allocenv
 from allocenv.agents.files.runs import find_runs
 from allocenv.evaluation.files.result_files import read_results
-from tests.support.shop import BRIEFLY, SHOP, Shop, train
+from tests.support.shop import BRIEFLY, SHOP, train
 from tests.support.training import train_briefly
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("cli")]
@@ -63,19 +63,17 @@ def test_a_namesake_with_other_settings_is_left_alone():
     assert run_names() == ["ours", "ours-seed0"]
 
 
-def test_the_evaluation_that_ends_train_is_saved_and_not_repeated(succeeds, monkeypatch):
+def test_the_evaluation_that_ends_train_is_saved_and_evaluate_plays_it_again(succeeds):
     assert "Next: allocenv compare runs" in succeeds("train", f"{SHOP}/cma_es", *BRIEFLY)
     (folder,) = saved_evaluations()
     saved = read_results(folder)
 
-    monkeypatch.setattr("allocenv.evaluation.running.run._new_rows", lambda *_: pytest.fail("it plays again"))
     results = allocenv.evaluate("runs", save=True)
-    succeeds("evaluate", "runs", "--no-progress")
-    succeeds("train", f"{SHOP}/cma_es", *BRIEFLY)
 
-    assert saved_evaluations() == [folder]
-    assert results.rows == saved.rows
-    assert results.final_state("cheapest", results.labels[0]).cost == results.rows_of("cheapest")[0].objective
+    assert saved_evaluations() == [folder, results.folder]
+    assert results.details["reused"] == []
+    assert [row.objective for row in results.rows] == [row.objective for row in saved.rows]
+    assert [each.folder for each in allocenv.compare("runs").evaluations] == [results.folder]
 
 
 @pytest.mark.parametrize(("limit", "n_folders"), [(2, 1), (3, 2)])
@@ -89,32 +87,6 @@ def test_a_half_saved_evaluation_is_replaced_only_by_its_repetition(monkeypatch,
 
     assert len(saved_evaluations()) == n_folders
     assert (results.folder / "table.md").exists()
-
-
-@pytest.mark.parametrize("change", ["limit", "hidden data", "plans"])
-def test_it_is_repeated_after_a_change(monkeypatch, change):
-    (folder,) = (results.folder for results in train().evaluations.values())
-    if change == "hidden data":  # no hash of code or instances covers it
-        monkeypatch.setattr(Shop, "tax", 3.0)
-    if change == "plans":
-        (folder / "plans.npz").write_text("damaged")
-
-    results = allocenv.evaluate("runs", save=True, limit=3 if change == "limit" else None)
-
-    assert results.folder != folder
-    assert results.details["reused"] == []
-
-
-def test_a_table_of_several_trainings_plays_only_what_is_new():
-    train()
-    train(overrides={"train.n_eval_episodes": 3})
-
-    results = allocenv.evaluate("runs", {"first": lambda obs: obs["action_mask"].argmax()}, save=True)
-    afresh = allocenv.evaluate("runs")
-
-    assert set(results.methods) - set(results.details["reused"]) == {"first"}
-    for method in afresh.methods:
-        assert [row.objective for row in results.rows_of(method)] == [row.objective for row in afresh.rows_of(method)]
 
 
 def report_of(*arguments, **options):

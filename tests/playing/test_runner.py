@@ -10,12 +10,9 @@ from allocenv.core.reporting.rows import methods_of
 from allocenv.core.solving import clock
 from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.heuristics import GENERAL_SOLVERS
-from allocenv.playing.collecting import collect_rows
-from allocenv.playing.runner import Method, MethodRunner, run_methods
+from allocenv.playing.runner import Method, run_methods
 from allocenv.utils.code.provenance import machine
 from allocenv.utils.errors import UserError
-from allocenv.utils.processes.pool import local_pool
-from allocenv.utils.processes.task_cache import ResultCache
 from tests.support.toy_problem import Toy
 
 ROOM_FOR_ONE = np.array([1, 0])
@@ -195,26 +192,13 @@ def test_an_error_in_a_batch_spares_the_other_instances():
     assert [row.legal for row in rows] == [True, False]
 
 
-def test_an_interrupted_benchmark_repeats_only_the_unfinished_tasks(tmp_path):
-    calls = []
+@pytest.mark.parametrize(
+    ("claimed", "bound", "proven"), [(-1.0, -1.0, True), (-2.0, -2.0, False), (0.0, -np.inf, False)]
+)
+def test_only_a_solver_that_knows_its_plans_objective_proves_anything(claimed, bound, proven):
+    def solve(problem, instance, options):
+        return Solution([(0, 0)], claimed, bound=claimed)
 
-    def interrupt_the_third_call(problem, instance, options):
-        calls.append(instance)
-        if len(calls) == 3:
-            raise KeyboardInterrupt
-        return EMPTY_PLAN
+    (row,) = run_methods(Toy(), [("label", np.array([1, 1]))], {"exact": solve})
 
-    def run_with_cache(folder):
-        runner = MethodRunner(Toy(), INSTANCES, [{"solver": Method([interrupt_the_third_call])}])
-        cache = ResultCache(tmp_path / folder, "key", lambda message: None)
-        with local_pool(runner) as pool:
-            tasks = runner.missing_tasks(runner.rounds[-1], range(2))
-            return without_measurements(runner.in_order(collect_rows(pool, tasks, cache=cache)))
-
-    with pytest.raises(KeyboardInterrupt):
-        run_with_cache("interrupted")
-    rows = run_with_cache("interrupted")
-
-    assert len(calls) == 3 + 2  # two of the four tasks were cached
-    assert rows == run_with_cache("uninterrupted")
-    assert [row.bound for row in rows] == [-np.inf] * 4
+    assert (row.objective, row.bound, row.proven) == (-1.0, bound, proven)

@@ -35,6 +35,7 @@ class Row:
     proven: bool = False  # the method has proven its plan optimal
     out_of_time: bool = False  # the time limit has stopped the method
     run: int = 0  # the index of the training run, for an agent that was trained with several seeds
+    total_reward: float = field(default=np.nan, compare=False)  # the episode's return, for TensorBoard; never saved
     traceback: str = field(default="", compare=False)  # set if a bug has stopped the method; never saved
     packed_plan: str = field(default="", compare=False, repr=False)  # see `pack_plan`; not in results.json
 
@@ -67,7 +68,7 @@ class Row:
     def to_flat_dict(self) -> dict[str, Any]:
         """Return a flat table row, with one column per metric and no curves."""
         values = self.to_dict()
-        del values["metrics"], values["curves"], values["traceback"], values["packed_plan"]
+        del values["metrics"], values["curves"], values["total_reward"], values["traceback"], values["packed_plan"]
         return values | {f"metric_{name}": value for name, value in self.metrics.items()}
 
 

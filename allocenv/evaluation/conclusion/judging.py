@@ -15,7 +15,6 @@ from allocenv.evaluation import kinds
 from allocenv.evaluation.conclusion.result import TrainResult
 from allocenv.evaluation.conclusion.text import print_validation
 from allocenv.evaluation.results import Results, ResultsByProblem
-from allocenv.evaluation.running.closing import ending_training
 from allocenv.problems.registry import PROBLEMS, built_in
 from allocenv.utils.display.console import report_console
 from allocenv.utils.errors import UserError
@@ -49,8 +48,7 @@ def _evaluation_of(rivals: TrainResult, evaluate: Callable[..., Results | Result
     config = rivals.best.config
     folders = [run.folder for run in rivals.runs]
     try:
-        with ending_training():
-            results = evaluate(folders, _initial_agent(config), save=True)
+        results = evaluate(folders, _initial_agent(config), save=True)
     except UserError as error:  # the runs are sound, and the caller needs them
         _log.warning("No verdict: %s", error)
         return None

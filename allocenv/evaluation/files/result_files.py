@@ -7,8 +7,6 @@ import io
 import itertools
 import json
 import math
-import zipfile
-import zlib
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, fields, replace
@@ -18,7 +16,7 @@ from typing import Any
 
 import numpy as np
 
-from allocenv.core.reporting.rows import Row, pack_plan
+from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.evaluation.analysis.result_data import COMMANDS, DEFAULTS, PICTURED
 from allocenv.evaluation.analysis.summary import row_gaps
@@ -105,24 +103,6 @@ def read_results(path: Path) -> Results:
     return _converted(results)
 
 
-def with_plans(results: Results, folder: Path) -> Results:
-    """Return results that `read_results` has read from a folder, with the plans that lie beside them.
-
-    Raises:
-        InputError: the plans are missing or damaged.
-    """
-    try:
-        with np.load(folder / PLANS) as archive:
-            plans = dict(archive)
-    except (OSError, EOFError, ValueError, zipfile.BadZipFile, zlib.error) as error:
-        raise InputError(str(folder / PLANS), "content", str(error), "an archive of plans") from error
-
-    packed_plans = {name: pack_plan(plan) for name, plan in plans.items()}
-    return replace(
-        results, rows=[replace(row, packed_plan=packed_plans.get(_plan_name(row), "")) for row in results.rows]
-    )
-
-
 def _validate_details(results: Results, source: str) -> None:
     """Raise InputError if one of the entries of `details` that a report reads has another form than we write."""
     for key, form in ((PICTURED, dict[str, str]), (DEFAULTS, dict[str, str]), (COMMANDS, list[str])):
@@ -152,7 +132,7 @@ def _to_json(results: Results) -> str:
     del document["problem_by_method"], document["instance_by_label"], document["folder"]
 
     # A traceback names the files of this machine. `asdict` would take seconds to copy the rows.
-    names = [field.name for field in fields(Row) if field.name not in ("traceback", "packed_plan")]
+    names = [field.name for field in fields(Row) if field.compare]
     document["rows"] = [_with_nulls({name: getattr(row, name) for name in names}) for row in results.rows]
     document = with_checksum(document)
 

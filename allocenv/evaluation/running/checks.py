@@ -1,13 +1,8 @@
 """The checks that no method, reward or view of an evaluation reads the future."""
 
-from collections.abc import Mapping
-
 import numpy as np
 
-from allocenv.agents.acting.agent import Agent
-from allocenv.agents.config.overrides import flatten_tables
 from allocenv.agents.engines.options import EngineOptions
-from allocenv.agents.run_code import named_code
 from allocenv.checker.future import other_future
 from allocenv.checker.leakage import (
     REWARDS_READ_TEST_DATA,
@@ -22,9 +17,8 @@ from allocenv.evaluation.inputs.setting import Setting, problem_for
 from allocenv.evaluation.kinds import ORACLE
 from allocenv.evaluation.running.job import BUILT_IN_PREFIX, EvaluationJob
 from allocenv.heuristics import GENERAL_SOLVERS
-from allocenv.playing.runner import Method, MethodRunner
-from allocenv.problems.registry import built_in, is_user_defined, registrations, solvers_of, spec_of
-from allocenv.utils.code.source_files import LIBRARY, top_level
+from allocenv.playing.runner import MethodRunner
+from allocenv.problems.registry import built_in, solvers_of, spec_of
 from allocenv.utils.notes import Note, Weight
 
 
@@ -33,7 +27,8 @@ def check_leakage(job: EvaluationJob, runner: MethodRunner) -> dict[str, str]:
     instances = [instance for _, instance in runner.instances]
     methods = runner.rounds[-1]
 
-    exempt = {name for name, method in methods.items() if method.kind == ORACLE} | _our_own_methods(job, methods)
+    # No weights can make our own code cheat. Replaying it is slow, so `tests/checker/test_leakage.py` does that.
+    exempt = {name for name, method in methods.items() if method.kind == ORACLE} | job.identities.keys()
     if not built_in(type(runner.problem)):  # the general heuristics read nothing but the masks
         exempt |= {name for name, method in methods.items() if method.is_baseline and _is_general(runner.problem, name)}
     if isinstance(runner.problem, EpisodeProblem):
@@ -69,28 +64,6 @@ def check_users_views(setting: Setting) -> list[Note]:
             f"Define {type(problem).__name__}.resample_future, or set `fully_observable = True` if nothing is hidden."
         )
     return [Note(doubt, Weight.CAUTION) for doubt in doubts]
-
-
-def _our_own_methods(job: EvaluationJob, methods: Mapping[str, Method]) -> set[str]:
-    """Return the baselines and the agents that run only our code on our problem. No weights can make those cheat.
-
-    Replaying them against other futures is slow, so `tests/checker/test_leakage.py` does it for each of them.
-    """
-    problem = job.setting.problem
-    if is_user_defined(type(problem)) or registrations(type(problem)):
-        return set()
-
-    baselines = {name for name, method in methods.items() if method.is_baseline}
-    return baselines | {name for name, runs in job.agents.items() if all(map(_runs_only_our_code, runs))}
-
-
-def _runs_only_our_code(agent: Agent) -> bool:
-    record = agent.training_record
-    if record is None or is_user_defined(record.problem_class) or top_level(type(agent).__module__) != LIBRARY:
-        return False
-
-    is_edited = agent.checkpoint is not None and bool(agent.checkpoint.edited_code)
-    return not is_edited and not named_code(flatten_tables(record.config.to_dict()), record.config.problem)
 
 
 def _is_general(problem: Problem, name: str) -> bool:

@@ -10,7 +10,6 @@ from pathlib import Path
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.evaluation.files.saving import is_unfinished, validate_unused
 from allocenv.evaluation.inputs.subjects import Subject
-from allocenv.evaluation.running.closing import ROW_KEYS, row_keys
 from allocenv.evaluation.running.job import EvaluationJob
 from allocenv.utils.errors import UserError
 
@@ -60,4 +59,5 @@ def _is_free_for(job: EvaluationJob, folder: Path) -> bool:
         results = read_results(folder)
     except OSError, UserError:
         return False
-    return results.details.get(ROW_KEYS) == row_keys(job) and set(results.methods) == set(job.methods)
+    labels = [label for label, _ in job.setting.instances]
+    return (results.labels, results.params, set(results.methods)) == (labels, job.shown_params, set(job.methods))

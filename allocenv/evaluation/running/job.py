@@ -7,12 +7,13 @@ from functools import cached_property
 import numpy as np
 
 from allocenv.agents.acting.agent import Agent
+from allocenv.agents.config.overrides import flatten_tables
 from allocenv.agents.data.training_record import TrainingRecord
 from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.agents.files.training_summary import TrainingSummary
+from allocenv.agents.run_code import named_code
 from allocenv.agents.solvers.suitability import suitability
-from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.clock import counted
 from allocenv.core.solving.room import with_room_for
 from allocenv.core.solving.solver import SolverOptions, stop_after
@@ -30,13 +31,12 @@ from allocenv.evaluation.inputs.baselines import (
 from allocenv.evaluation.inputs.setting import Setting, problem_for
 from allocenv.playing.collecting import ShowProgress, no_progress
 from allocenv.playing.runner import Method, MethodRunner, WorkItem
-from allocenv.problems.dependencies import reuse_key
 from allocenv.problems.environment_ids import environment_id_of, is_other_version, recorded_id
-from allocenv.problems.registry import registrations, spec_of
+from allocenv.problems.registry import is_user_defined, registrations, spec_of
 from allocenv.problems.score_scale import scale_methods
 from allocenv.problems.variants import control_of
+from allocenv.utils.code.source_files import LIBRARY, top_level
 from allocenv.utils.errors import ArgumentError, one_line
-from allocenv.utils.hashing import fingerprint
 from allocenv.utils.notes import Note, Weight
 from allocenv.utils.processes.pickling import Parcel
 from allocenv.utils.processes.pool import TaskName, TaskResult
@@ -80,24 +80,22 @@ class EvaluationJob:
         """Whether a method does more than play one episode on each instance."""
         return bool(self.searches) or any(np.isfinite(method.limit) for method in self.methods.values())
 
-    @property
-    def cache_key(self) -> str | None:
-        """A hash of everything that determines the results; None if the user's code has a part, which may change."""
-        agent_hashes = {name: [agent.fingerprint for agent in runs] for name, runs in self.agents.items()}
-        problem_key = reuse_key(self.setting.problem)
-        if problem_key is None or any(None in hashes for hashes in agent_hashes.values()):
-            return None
+    @cached_property
+    def identities(self) -> dict[str, object]:
+        """What each method's rows depend on, as `RowStore` takes it. Methods that run a user's code have no entry."""
+        problem_class = type(self.setting.problem)
+        if is_user_defined(problem_class) or registrations(problem_class):
+            return {}
 
-        setting = self.setting
-        options = (
-            repr(self.against),
-            self.seconds,
-            self.seed,
-            self.seeds,
-            self.searches,
-            repr(sorted(setting.params.items())),
-        )
-        return fingerprint((setting.problem_name, setting.instances, options, agent_hashes, problem_key))
+        identities: dict[str, object] = {
+            row: method.baseline_name for row, method in self.methods.items() if method.is_baseline
+        }
+        for name, runs in self.agents.items():
+            if all(map(_runs_only_our_code, runs)):
+                identities[name] = weights = [agent.fingerprint for agent in runs]
+                for row, search in self.search_rows(name).items():
+                    identities[row] = weights, search, self.searches[search]
+        return identities
 
     def prepare(self, show_progress: ShowProgress = no_progress) -> MethodRunner:
         """Load and compile all methods, and build the runner. Its last round runs every method at the full limit."""
@@ -358,20 +356,8 @@ class EvaluationJob:
         baselines = {}
         for row, name in name_by_row.items():
             spec = available[name]
-            kind = kind_of(problem, name, spec)
-            limit = np.inf if takes_one_pass(problem, name, spec) else self.seconds
-            batch_solvers = [spec.batch_solver] if spec.batch_solver else []
-            baselines[row] = Method(
-                [spec.solver],
-                kind,
-                limit,
-                with_interface(problem, spec.interface),
-                batch_solvers,
-                is_baseline=True,
-                trained_for=spec.trained_for,
-                training_params=spec.training_params,
-                pretrained=spec.pretrained,
-            )
+            method = Method.of(name, spec, problem, np.inf if takes_one_pass(problem, name, spec) else self.seconds)
+            baselines[row] = replace(method, kind=kind_of(problem, name, spec))
         return baselines
 
 
@@ -414,6 +400,15 @@ class WorkerJob:
     @cached_property
     def _agents(self) -> dict[str, Method]:
         return replace(self.job, agents=self.agents.open()).agent_methods()
+
+
+def _runs_only_our_code(agent: Agent) -> bool:
+    record = agent.training_record
+    if record is None or is_user_defined(record.problem_class) or top_level(type(agent).__module__) != LIBRARY:
+        return False
+
+    is_edited = agent.checkpoint is not None and bool(agent.checkpoint.edited_code)
+    return not is_edited and not named_code(flatten_tables(record.config.to_dict()), record.config.problem)
 
 
 def _with_limit(methods: Mapping[str, Method], seconds: float) -> dict[str, Method]:

@@ -31,12 +31,7 @@ class SharedPool:
         self.plans = plans
         self.engine = engine
         self._arrived: list[deque[_Results]] = [deque() for _ in plans]
-        self._tasks: list[_Task] = []
-
-        for index, plan in enumerate(plans):
-            cached_results = plan.cache.resume(plan.pooled_tasks) if plan.cache else {}
-            self._arrived[index].append(cached_results)
-            self._tasks += [(index, task) for task in plan.pooled_tasks if task not in cached_results]
+        self._tasks = [(index, task) for index, plan in enumerate(plans) for task in plan.pooled_tasks]
         self._running = self._run_tasks()
 
     def results_of(self, index: int) -> Iterator[_Results]:
@@ -72,9 +67,7 @@ class SharedPool:
             results_by_plan[index][task] = result
 
         for index, own_results in results_by_plan.items():
-            self._arrived[index].append(own_results)
-            if cache := self.plans[index].cache:
-                cache.write(own_results)
+            self._arrived[index].append(self.plans[index].store.write(own_results))
 
 
 def _group_of(task: _Task) -> int | _Task:

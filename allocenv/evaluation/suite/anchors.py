@@ -1,7 +1,7 @@
 """The anchors of the benchmark's scale: on each test set, the naive method scores 0 and the best rule scores 1.
 
 They are numbers in `anchors.json`, which stay the same within a version, whatever becomes of the rules.
-Those of the validation sets are computed when they are first needed, and cached in the benchmark's folder.
+Those of the validation sets are played when they are needed, unless the store has their rows.
 """
 
 from collections.abc import Sequence
@@ -12,23 +12,19 @@ from pathlib import Path
 import numpy as np
 
 from allocenv.core import Array, Instance, Problem
-from allocenv.core.problem.interface import with_interface
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.core.reporting.statistics import one_per_source
 from allocenv.evaluation.inputs.baselines import available_baselines, takes_one_pass
 from allocenv.evaluation.suite.task import SYNTHETIC, Task, Variation
-from allocenv.playing.runner import Method, run_methods
-from allocenv.utils.code.provenance import code_fingerprint
+from allocenv.playing.runner import Method, MethodRunner
+from allocenv.playing.store import RowStore
 from allocenv.utils.errors import UserError
 from allocenv.utils.files.io import read_json_object
-from allocenv.utils.hashing import fingerprint
-from allocenv.utils.processes.pool import local_pool
-from allocenv.utils.processes.task_cache import ResultCache, run_resumable
+from allocenv.utils.processes.task_cache import results_folder
 
 ANCHORS_FILE = Path(__file__).with_name("anchors.json")
 ANCHORS_ARRAYS = ANCHORS_FILE.with_suffix(".npz")  # the `ARRAY_FIELDS`, named TASK/TRACK/FIELD
 ARRAY_FIELDS = ("naive_objectives", "rule_objectives", "probes")
-CACHE_FOLDER = "anchors"
 N_PROBES = 2  # the instances on which every run checks the naive method
 PROBE_TOLERANCE = 1e-4  # relative; processors round differently
 
@@ -129,24 +125,13 @@ def stored_anchors() -> dict[str, dict[str, Anchors]]:
     return anchors
 
 
-def anchors_of(task: Task, out: Path) -> dict[str, Anchors]:
-    """Return a task's anchors by track. Those of a validation set are cached in the benchmark's folder `out`."""
+def anchors_of(task: Task) -> dict[str, Anchors]:
+    """Return a task's anchors by track."""
     if not task.is_for_validation:
         return stored_anchors()[task.name]
 
-    test_set = task.test_sets[SYNTHETIC]
-    code_key = code_fingerprint()
-    cache = ResultCache(out / CACHE_FOLDER, fingerprint((task.key, code_key)), log=lambda message: None)
-
-    def measure(method: str) -> list[float]:
-        objectives: list[float] = baseline_objectives(test_set.load(task.problem), method).tolist()
-        return objectives
-
-    objectives = {}
-    with local_pool(measure) as pool:
-        for results in run_resumable(pool, [task.naive, task.rule], cache):
-            objectives.update(results)
-    return {SYNTHETIC: Anchors.of(np.array(objectives[task.naive]), np.array(objectives[task.rule]))}
+    parts = task.test_sets[SYNTHETIC].load(task.problem)
+    return {SYNTHETIC: Anchors.of(baseline_objectives(parts, task.naive), baseline_objectives(parts, task.rule))}
 
 
 def baseline_objectives(parts: Sequence[Variation], name: str, seconds: float = 1.0) -> Array:
@@ -156,11 +141,11 @@ def baseline_objectives(parts: Sequence[Variation], name: str, seconds: float = 
 
 def _part_objectives(problem: Problem, instances: Sequence[Instance], name: str, seconds: float) -> Array:
     spec = available_baselines(problem, instances)[name]
-    limit = np.inf if takes_one_pass(problem, name, spec) else seconds
-    method = Method([spec.solver], limit=limit, problem=with_interface(problem, spec.interface))
+    method = Method.of(name, spec, problem, np.inf if takes_one_pass(problem, name, spec) else seconds)
 
     labelled_instances = [(str(index), instance) for index, instance in enumerate(instances)]
-    rows = run_methods(problem, labelled_instances, {name: method})
+    runner = MethodRunner(problem, labelled_instances, [{name: method}], catches_errors=False)
+    rows = RowStore(runner, range(1), {name: name}, results_folder()).play_here()
     if refusals := [row.refused for row in rows if not row.legal]:
         raise RuntimeError(f"The baseline {name} has failed: {refusals[0]}.")
     return np.array([row.objective for row in rows])

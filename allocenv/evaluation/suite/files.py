@@ -78,9 +78,7 @@ def collect_results(
     if not real:
         records = [_without_real_track(record) for record in records]
     scored_tasks = {record.task for record in records if record.scores}
-    anchors = {
-        task.name: anchors_of(task, out) for task in tasks if task.name in scored_tasks or not task.is_for_validation
-    }
+    anchors = {task.name: anchors_of(task) for task in tasks if task.name in scored_tasks or not task.is_for_validation}
     results = BenchmarkResults(tasks, records, is_quick, reference, anchors)
 
     if reference is not None and reference not in results.algorithms:
@@ -94,7 +92,7 @@ def folder_records(out: Path, tasks: Sequence[Task]) -> list[Record]:
     Records that are damaged, or that an edited task or clone has made, are left out with a warning.
     """
     tasks_by_name = {task.name: task for task in tasks}
-    task_anchors = cache(lambda name: anchors_of(tasks_by_name[name], out))
+    task_anchors = cache(lambda name: anchors_of(tasks_by_name[name]))
 
     records = []
     for file in record_files(out):

@@ -153,7 +153,7 @@ class SuiteJob:
 
     def _exam(self, task: Task, track: str) -> Exam:
         if (task.key, track) not in self._exams:
-            exam = Exam(task.problem, task.test_sets[track], anchors_of(task, self.out)[track])
+            exam = Exam(task.problem, task.test_sets[track], anchors_of(task)[track])
             if not task.is_for_validation:
                 validate_anchors_hold(task, track, exam.parts)
             self._exams[task.key, track] = exam

@@ -1,8 +1,7 @@
 """Worker pools that run tasks in chunks, and return the results as they finish.
 
-A task and its result can be anything that pickles. A `ResultCache` needs strings as tasks, and JSON values as results.
-A pool runs in this process, in local workers, or on a Ray cluster (`agents/engines/cluster.py`). The results depend
-neither on the pool nor on the chunks.
+A task and its result can be anything that pickles. A pool runs in this process, in local workers, or on a Ray cluster
+(`agents/engines/cluster.py`). The results depend neither on the pool nor on the chunks.
 """
 
 import logging

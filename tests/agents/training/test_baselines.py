@@ -1,5 +1,7 @@
 """The baselines of a training run: the best rule and the exact solver, which are the same in every run."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 
@@ -7,25 +9,28 @@ from allocenv import ProblemSpec, register
 from allocenv.agents.training.baselines import BOUND, start_baselines
 from allocenv.agents.training.validation import Validation
 from allocenv.core.solving.solver import Solution, SolverSpec
+from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.problems.registry import make_problem
 from tests.support.toy_problem import Toy
 from tests.support.training import SMALL_PARAMS
 
 
+class Priced(Toy):
+    """The objective is minus the sum of the placed items' values, 1, 2 and 4. So a plan can reach any from 0 to -7."""
+
+    def sample_instance(self, rng):
+        return np.array([3, rng.integers(1, 1000)])
+
+    def cost(self, state, row):
+        return -float((state.bin_of[row] >= 0) @ [1, 2, 4])
+
+
 def solution_with(objective, bound=-np.inf):
-    """Return a solution whose actions differ from those of any solution with another objective."""
-    return Solution(np.full((1, 2), int(100 * abs(objective)), np.int32), objective, bound)
+    return Solution([(item, 0) for item in range(3) if int(-objective) >> item & 1], objective, bound)
 
 
 def reaching(objective):
-    """Return a solver that reaches this objective, unless its warm start is at least as good."""
-
-    def solve(problem, instance, options):
-        if options.start is not None and options.start.objective <= objective:
-            return options.start
-        return solution_with(objective)
-
-    return solve
+    return lambda problem, instance, options: solution_with(objective)
 
 
 def improving_by(gain, bound=-np.inf):
@@ -41,29 +46,37 @@ def final_baselines(validation, cache_folder=None):
 
 
 def baselines_with(solvers, cache_folder=None):
-    class ToyWithSolvers(Toy):
+    class WithSolvers(Priced):
         pass
 
-    register(ProblemSpec(ToyWithSolvers, solvers=lambda problem: solvers))
-    baselines = final_baselines(Validation(ToyWithSolvers(), 3), cache_folder)
-    baselines.pop("random", None)  # the naive method
+    general = dict.fromkeys(GENERAL_SOLVERS, SolverSpec(reaching(-1.0), "none"))  # they would all find the optimum
+    register(ProblemSpec(WithSolvers, solvers=lambda problem: general | solvers))
+    baselines = final_baselines(Validation(WithSolvers(), 3), cache_folder)
+    baselines.pop("random")  # the naive method
     return baselines
 
 
-RULE = SolverSpec(reaching(-6.0), "quick")
+RULE = SolverSpec(reaching(-4.0), "quick")
 
 
 def test_the_best_solver_of_each_kind_but_searches_becomes_a_baseline():
     solvers = {
-        "weak": SolverSpec(reaching(-5.0), "quick"),
+        "weak": SolverSpec(reaching(-2.0), "quick"),
         "strong": RULE,
-        "trained": SolverSpec(reaching(-5.5), "quick", learned=True),
+        "trained": SolverSpec(reaching(-3.0), "quick", learned=True),
         "search": SolverSpec(improving_by(1.0), "anytime"),
-        "exact": SolverSpec(improving_by(3.0, bound=-9.0), "exact"),
-        "without_a_role": SolverSpec(reaching(-99.0), "none"),
+        "exact": SolverSpec(improving_by(2.0, bound=-6.0), "exact"),
+        "without_a_role": SolverSpec(reaching(-7.0), "none"),
     }
 
-    assert baselines_with(solvers) == {"strong": -6.0, "trained": -5.5, "exact": -9.0}
+    assert baselines_with(solvers) == {"strong": -4.0, "trained": -3.0, "exact": -6.0}
+
+
+def test_a_baseline_is_what_its_plan_earns_and_an_illegal_plan_gives_none():
+    boasting = SolverSpec(lambda *arguments: replace(solution_with(-2.0), objective=-7.0), "quick")
+    illegal = SolverSpec(lambda *arguments: Solution([(2, 0), (2, 0)], -8.0), "quick")
+
+    assert baselines_with({"boasting": boasting, "illegal": illegal}) == {"boasting": -2.0}
 
 
 def test_a_quick_solver_that_stands_for_the_search_becomes_a_baseline():
@@ -73,11 +86,11 @@ def test_a_quick_solver_that_stands_for_the_search_becomes_a_baseline():
 
 
 def test_an_exact_solver_is_shown_if_it_has_a_proof_and_otherwise_its_bound():
-    with_a_gap = baselines_with({"rule": RULE, "exact": SolverSpec(improving_by(1.0, bound=-8.0), "exact")})
-    without_a_gap = baselines_with({"rule": RULE, "exact": SolverSpec(improving_by(1.0, bound=-7.0), "exact")})
+    with_a_gap = baselines_with({"rule": RULE, "exact": SolverSpec(improving_by(1.0, bound=-6.0), "exact")})
+    without_a_gap = baselines_with({"rule": RULE, "exact": SolverSpec(improving_by(1.0, bound=-5.0), "exact")})
 
-    assert with_a_gap == {"rule": -6.0, BOUND: -8.0}
-    assert without_a_gap == {"rule": -6.0, "exact": -7.0}
+    assert with_a_gap == {"rule": -4.0, BOUND: -6.0}
+    assert without_a_gap == {"rule": -4.0, "exact": -5.0}
 
 
 def test_a_users_solver_runs_again_although_there_is_a_cache(tmp_path):

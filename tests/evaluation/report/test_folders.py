@@ -13,7 +13,7 @@ from allocenv.evaluation.files.result_files import write_results
 from allocenv.evaluation.report.curves import read_training
 from allocenv.evaluation.report.html import SavedEvaluation
 from allocenv.evaluation.report.merging import merge_comparable
-from allocenv.utils.processes.task_cache import SHARD_FORMAT, ResultCache
+from allocenv.utils.processes.task_cache import SHARD_FORMAT
 from tests.support.shop import MALL, SHOP, Shop, train
 from tests.support.training import train_briefly
 
@@ -146,10 +146,9 @@ def test_evaluate_saves_nothing_through_a_link(succeeds, tmp_path, caplog):
 
 @pytest.mark.slow
 def test_no_result_that_is_reused_lies_beside_the_runs(result_cache, succeeds, monkeypatch, tmp_path):
-    monkeypatch.setattr(ResultCache, "remove", lambda cache: None)  # as if the evaluation were killed at its end
     monkeypatch.setattr("allocenv.problems.dependencies.is_edited_since_import", lambda: False)
 
     succeeds("evaluate", train_briefly(), "--limit", 2, "--against", "naive")
 
-    assert len(list(result_cache.iterdir())) == 3  # the baselines of training and of evaluation, and the finished tasks
+    assert any(SHARD_FORMAT in file.read_text("utf-8") for file in result_cache.rglob("*.json"))
     assert not [file for file in tmp_path.rglob("*.json") if SHARD_FORMAT in file.read_text("utf-8")]

@@ -1,4 +1,4 @@
-"""Baselines' results are reused, in evaluations and in training, only if no code of the user's has a part in them."""
+"""Rows are reused, in evaluations and in training, only if no code of the user's has a part in them."""
 
 import os
 from dataclasses import dataclass, replace
@@ -9,6 +9,8 @@ import pytest
 import allocenv
 from allocenv.agents.training.baselines import start_baselines
 from allocenv.agents.training.validation import Validation
+from allocenv.agents.two_stage.graph.network import GraphNetwork
+from allocenv.playing.collecting import RowProgress
 from allocenv.problems import dependencies, registry
 from allocenv.problems.storage.simulator.devices import DEVICES, write_device
 from allocenv.problems.voting.problem import Voting
@@ -26,6 +28,10 @@ class Priced(Machines):
 
 @dataclass(frozen=True)
 class Variant(Voting):
+    pass
+
+
+class OwnNetwork(GraphNetwork):
     pass
 
 
@@ -115,6 +121,71 @@ def test_more_instances_give_the_rows_of_a_fresh_evaluation(monkeypatch):
     assert outcomes(limit=6) == (rows, [])
 
 
+def outcomes_of(results):
+    return [(row.method, row.instance, row.run, row.objective, row.packed_plan) for row in results.rows]
+
+
+def train(seeds=1, **overrides):
+    settings = {"n_pms": 6, "max_moves": 3, "train.figures": False, "train.n_eval_episodes": 2} | overrides
+    return allocenv.train("vm", steps=32, seeds=seeds, overrides=settings, progress=False)
+
+
+def test_an_interrupted_evaluation_goes_on_with_the_rows_that_had_arrived(monkeypatch):
+    def interrupt(self, row):
+        raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch:
+        patch.setattr(RowProgress, "show_row", interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            evaluate(against="random")
+    resumed = evaluate(against="random")
+    monkeypatch.setenv(SIZE_VARIABLE, "0")
+
+    assert resumed.details["reused"] == ["random"]
+    assert outcomes_of(resumed) == outcomes_of(evaluate(against="random"))
+
+
+@pytest.mark.slow
+def test_an_agents_rows_are_reused_under_any_name_but_only_for_its_weights():
+    first, second = (run.folder for run in train(seeds=2).runs)
+
+    def play(**agents):
+        return allocenv.evaluate("vm", agents, against=[], limit=2, n_pms=6, max_moves=3)
+
+    played = play(mine=[first, second])
+
+    assert play(mine=second).details["reused"] == []
+    assert play(renamed=[first, second]).details["reused"] == ["renamed"]
+    assert outcomes_of(play(mine=[first, second])) == outcomes_of(played)
+
+
+@pytest.mark.slow
+def test_a_users_network_or_function_is_played_again():
+    run = train(**{"agent_params.network": f"{__name__}:OwnNetwork"})
+
+    def reused():
+        against = ["greedy", lambda obs: obs["action_mask"].argmax()]
+        return allocenv.evaluate(run, against=against, limit=2).details["reused"]
+
+    assert [reused(), reused()] == [[], ["greedy"]]
+
+
+@pytest.mark.parametrize(
+    "play", [evaluate, lambda: next(start_baselines(Validation(Voting(), 2), task_cache.results_folder()))]
+)
+def test_whatever_stores_rows_makes_room_for_them(play, monkeypatch):
+    monkeypatch.setenv(SIZE_VARIABLE, "1")
+    old_cache = ResultCache(task_cache.results_folder(), "0" * 16)
+    old_cache.write({"task": "x" * 10**6})
+    (old_cache.folder / task_cache.LOCK_FILE).touch()
+    os.utime(old_cache.folder, (1e9, 1e9))
+
+    play()
+
+    assert not old_cache.folder.exists()
+    assert any(task_cache.results_folder().iterdir())
+
+
 def test_a_cache_that_cannot_be_written_does_no_harm():
     Path("cache").write_text("a file in its place")
 
@@ -122,7 +193,7 @@ def test_a_cache_that_cannot_be_written_does_no_harm():
 
 
 def test_the_least_recently_used_results_make_room(tmp_path):
-    caches = [ResultCache(tmp_path / "cache", digit * 16, print) for digit in "012"]
+    caches = [ResultCache(tmp_path / "cache", digit * 16) for digit in "012"]
     for age, cache in enumerate(caches):
         cache.write({"task": "x" * 1000})
         os.utime(cache.folder, (1e9 - 10 * age,) * 2)
