@@ -404,7 +404,8 @@ def compare(
         sources: the results of `evaluate`, an output folder of `evaluate`, `train` or `tune`, or a parent folder of
             those. Or a list of any of these.
         by: a parameter in which the evaluations differ, such as `"n_pms"`, or `"instances"`. They then share one table
-            with a column for each value, and one figure.
+            with a column for each value, and one figure. They must agree in their rules, instance set, time limit and
+            other parameters. To let others vary along with it, add their names, as in `"n_pms,max_moves"`.
         metrics: the keys of the problem's `metrics` to show, as a list or a comma-separated string. `"objective"` is
             one of them. Each mean comes with its paired difference to the reference.
         reference: the baseline for paired differences, as for `evaluate`.
@@ -433,7 +434,7 @@ def compare(
         [entry if isinstance(entry, Results) else _expanded(entry) for entry in given],
         reference=reference,
         show=[show] if isinstance(show, str) else show,
-        by=by and by.removeprefix(PARAMS_PREFIX),
+        by=[name.strip().removeprefix(PARAMS_PREFIX) for name in by.split(",")] if by else [],
         metrics=list(dict.fromkeys(name.strip() for name in names)),
         details=details,
     )

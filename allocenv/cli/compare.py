@@ -21,7 +21,8 @@ def compare_command(
         str | None,
         typer.Option(
             metavar="PARAMETER",
-            help="Join the evaluations into one table and one figure, with a column for each value of this parameter.",
+            help="Join the evaluations into one table and one figure, with a column for each value of this parameter. "
+            "Any others that differ must follow it, as in n_pms,max_moves.",
         ),
     ] = None,
     metrics: Annotated[

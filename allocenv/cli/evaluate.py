@@ -74,7 +74,8 @@ def evaluate_episodes(
     )
 
     evaluations = [results] if isinstance(results, allocenv.Results) else list(results.problems.values())
-    if folders := [out] if out else [each.folder for each in evaluations if each.folder]:
+    if folders := [each.folder for each in evaluations if each.folder]:
+        folders = [out] if out and len(folders) > 1 else folders
         typer.echo(f"Charts and details: {_compare_command(folders, problems_or_runs)}")
 
     if any(map(_has_invalid_results, evaluations)):

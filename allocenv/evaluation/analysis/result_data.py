@@ -27,6 +27,16 @@ COMMANDS = "commands"  # in `details`: the commands that repeat the trainings an
 _SUMMARIZED_MAPPINGS = ("kinds", "warnings", "best_known", "sources", "exposures", "searches")
 
 
+@dataclass(frozen=True)
+class ProblemIdentity:
+    """What the name and the parameters of an evaluation's problem leave open. `Conditions` compares it."""
+
+    code: str  # a hash of the user's class, unless that has the built-in rules
+    probes: Mapping[str, tuple[float, ...]]  # instance hash -> what a few random decisions meet with under that class
+    contents: Mapping[str, str]  # parameter -> a hash of the files that it names, or of a value that is no plain one
+    implied_params: tuple[str, ...]  # the parameters that the instances have brought with them
+
+
 @dataclass(frozen=True, repr=False)
 class ResultData:
     """The results of all methods on the same instances. Summaries and tables are computed from them.
@@ -67,6 +77,7 @@ class ResultData:
     descriptions: Mapping[str, str] = field(default_factory=dict)  # baseline -> what it does
     environment: str = ""  # the id that the methods have played; empty if there is none, or it is not known
     trainings: Mapping[str, tuple[TrainingSummary, ...]] = field(default_factory=dict)  # method -> one for each run
+    identity: ProblemIdentity | None = None  # files before format 9 have none
 
     def __post_init__(self) -> None:
         vars(self)["rows"] = tuple(self.rows)

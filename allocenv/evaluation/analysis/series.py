@@ -1,19 +1,26 @@
 """Evaluations of one problem that differ in a parameter, such as the size, in the order of its values."""
 
+import itertools
 import math
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import fields
 from typing import Any, NamedTuple
 
 from allocenv.core.instances.origin import GENERATED, SYNTHETIC
-from allocenv.evaluation.analysis.result_data import DEFAULTS, SHOWN, ResultData
+from allocenv.evaluation.analysis.conditions import (
+    BASELINES,
+    INSTANCES,
+    RULES,
+    SOURCE,
+    TIME_LIMIT,
+    UNKNOWN_DEFAULT,
+    Conditions,
+)
+from allocenv.evaluation.analysis.result_data import SHOWN, ResultData
 from allocenv.evaluation.analysis.summary import shown_summaries
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import ArgumentError
-
-INSTANCES = "instances"  # evaluations can be joined by their set of instances too
-UNKNOWN_DEFAULT = "default"
 
 _NUMBER = re.compile(r"([0-9]+(?:\.[0-9]+)?)")
 
@@ -25,29 +32,35 @@ class Series(NamedTuple):
     evaluations: dict[str, ResultData]  # by the value, in order
 
     @classmethod
-    def of(cls, evaluations: Sequence[ResultData], parameter: str) -> Series:
-        """Join evaluations. Raises UserError unless they have one objective, and a value of the parameter each."""
+    def of(cls, evaluations: Sequence[ResultData], parameter: str, companions: Collection[str] = ()) -> Series:
+        """Join evaluations by a parameter, or by their `INSTANCES`.
+
+        Raises:
+            UserError: two have the same value, or differ in more than that, what follows from it and the `companions`.
+        """
         if len(kinds := dict.fromkeys(f"{each.problem} ({each.objective})" for each in evaluations)) > 1:
             raise ArgumentError(
                 f"`by`: expected evaluations of one problem and objective, got {', '.join(kinds)}. "
                 "Name only the folders of one."
             )
 
-        known = list(dict.fromkeys(name for each in evaluations for name in _parameters(each)))
-        varied = [name for name in known if len({_value(each, name) for each in evaluations}) > 1]
-        if parameter not in varied:
-            raise ArgumentError(f"`by`: {_why_not_varied(evaluations[0], parameter, known, varied)}")
+        conditions = list(map(Conditions.of, evaluations))
+        columns = [
+            {INSTANCES: results.subject, **each.defaults, **each.params}
+            for results, each in zip(evaluations, conditions, strict=True)
+        ]
+        known = list(dict.fromkeys(name for column in columns for name in column))
+        varied = [name for name in known if len({column.get(name) for column in columns}) > 1]
+        for name in (parameter, *companions):
+            if name not in varied:
+                raise ArgumentError(f"`by`: {_why_not_varied(columns[0], name, known, varied)}")
 
-        by_value: dict[str, ResultData] = {}
-        for results in evaluations:
-            value = _value(results, parameter)
-            if (other := by_value.setdefault(value, results)) is not results:
-                names = [name for name in varied if _value(other, name) != _value(results, name)]
-                cause = f"differ in {', '.join(names)}" if names else "cannot share a table"
-                raise ArgumentError(
-                    f"`by`: two evaluations have {parameter}={value}, and {cause}. Name only one folder for each value."
-                )
-        return cls(parameter, {value: by_value[value] for value in sorted(by_value, key=_order)})
+        values = [column.get(parameter, UNKNOWN_DEFAULT) for column in columns]
+        for first, second in itertools.combinations(range(len(values)), 2):
+            _validate_pair(
+                [parameter, *companions], (values[first], values[second]), conditions[first], conditions[second]
+            )
+        return cls(parameter, dict(sorted(zip(values, evaluations, strict=True), key=lambda column: _order(column[0]))))
 
     @property
     def numbers(self) -> list[float] | None:
@@ -68,7 +81,7 @@ class Series(NamedTuple):
 
     def values_of(self, name: str) -> list[str]:
         """Return the value of a parameter in each evaluation."""
-        return [_value(results, name) for results in self.evaluations.values()]
+        return [Conditions.of(results).value_of(name) for results in self.evaluations.values()]
 
     @property
     def other_parameters(self) -> list[str]:
@@ -86,23 +99,42 @@ def default_params(problem_class: Any, params: Collection[str], origin: str) -> 
     return {name: str(value) for name, value in defaults.items() if isinstance(value, int | float | str)}
 
 
-def _parameters(results: ResultData) -> dict[str, str]:
-    values = {INSTANCES: results.subject, **results.details.get(DEFAULTS, {}), **results.params}
-    return {name: str(value) for name, value in values.items()}
+def _validate_pair(by: Sequence[str], values: tuple[str, str], one: Conditions, other: Conditions) -> None:
+    """Raise UserError unless two evaluations, with these values of the first of `by`, can be columns of one table."""
+    allowed = {*by, BASELINES}
+    if one.identity and other.identity and not allowed.isdisjoint({INSTANCES, SOURCE}):
+        allowed |= {SOURCE, *one.identity.implied_params, *other.identity.implied_params}
+    differences = one.differences(other)
+
+    if values[0] == values[1]:
+        cause = f"differ in {', '.join(differences)}" if differences else "cannot share a table"
+        raise ArgumentError(
+            f"`by`: two evaluations have {by[0]}={values[0]}, and {cause}. Name only one folder for each value."
+        )
+
+    # Files before format 9 do not say which of their parameters follow from others.
+    if one.identity and other.identity and (extras := [name for name in differences if name not in allowed]):
+        pairs = {name: (one.value_of(name), other.value_of(name)) for name in extras if name not in (RULES, TIME_LIMIT)}
+        pairs[INSTANCES] = one.instance_set, other.instance_set
+        pairs[TIME_LIMIT] = f"{one.seconds} s", f"{other.seconds} s"
+        details = [
+            f"{name} ({' and '.join(pairs[name])})" if len(set(pairs.get(name, ()))) > 1 else name for name in extras
+        ]
+
+        remedy = "Evaluate them again with the same"
+        if {RULES, TIME_LIMIT}.isdisjoint(extras):
+            remedy += f", or allow it with --by {','.join([*by, *extras])}"
+        raise ArgumentError(
+            f"`by`: {by[0]}={values[0]} and {by[0]}={values[1]} also differ in {', '.join(details)}. {remedy}."
+        )
 
 
-def _value(results: ResultData, parameter: str) -> str:
-    """Return a parameter's value as a text, in which `1` and `1.0` are the same."""
-    text = _parameters(results).get(parameter, UNKNOWN_DEFAULT)
-    return text.removesuffix(".0") if math.isfinite(_as_number(text)) else text
-
-
-def _why_not_varied(first: ResultData, parameter: str, known: Sequence[str], varied: Sequence[str]) -> str:
+def _why_not_varied(first: Mapping[str, str], parameter: str, known: Sequence[str], varied: Sequence[str]) -> str:
     if parameter not in known:
         return f"expected one of {', '.join(varied or known)}; got {parameter!r}{did_you_mean(parameter, known)}."
 
     advice = f"They differ in {', '.join(varied)}" if varied else f"Evaluate with --set {parameter}=VALUE for more"
-    return f"all evaluations have {parameter}={_value(first, parameter)}. {advice}."
+    return f"all evaluations have {parameter}={first[parameter]}. {advice}."
 
 
 def _as_number(text: str) -> float:

@@ -9,7 +9,7 @@ from allocenv.evaluation.analysis.series import default_params
 from allocenv.evaluation.kinds import PRETRAINED, PUBLISHED
 from allocenv.problems.environment_ids import environment_id, recorded_id
 from allocenv.problems.objectives import RENAMED_OBJECTIVES, with_present_objective
-from allocenv.problems.registry import PROBLEMS, built_in_names, split_form
+from allocenv.problems.registry import PROBLEMS, built_in_names, problem_of_env_id, split_form
 from allocenv.utils.errors import InputError
 from allocenv.utils.migrations import Format
 from allocenv.utils.validation import convert
@@ -36,9 +36,10 @@ def _with_true_names(entries: dict[str, Any]) -> dict[str, Any]:
         return entries  # the caller names the faulty field
 
     # The policies inside storage's simulator take no decisions that we count, and nor does a published result.
+    is_storage = (problem_of_env_id(old.environment) or old.problem).startswith("storage")  # a subclass has its id
     for row in old.rows:
         is_published = old.kinds.get(str(row.get("method"))) == PUBLISHED
-        if row.get("decisions") == 0 and (is_published or old.problem.startswith("storage")):
+        if row.get("decisions") == 0 and (is_published or is_storage):
             row["decisions"] = None
 
     pictures = dict(old.pictures)
@@ -55,6 +56,11 @@ def _with_true_names(entries: dict[str, Any]) -> dict[str, Any]:
         if old.environment == environment_id(PROBLEMS[problem], params):
             details[DEFAULTS] = default_params(PROBLEMS[problem], old.params, old.origin)
     return entries | {"rows": old.rows, "pictures": pictures, "details": details}
+
+
+def _without_identity(entries: dict[str, Any]) -> dict[str, Any]:
+    """Format 9 has the problem's `identity`, which only the code and the files of that time could tell."""
+    return entries | {"identity": None}
 
 
 def _first_named(caption: str, methods: Iterable[str]) -> str | None:
@@ -79,4 +85,6 @@ class _Format7:
     environment: str = ""
 
 
-FORMAT = Format(oldest=6, migrations=[_add_environment, _with_true_names], prefix="allocenv-results-")
+FORMAT = Format(
+    oldest=6, migrations=[_add_environment, _with_true_names, _without_identity], prefix="allocenv-results-"
+)

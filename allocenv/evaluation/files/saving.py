@@ -1,27 +1,43 @@
 """The output folder of an evaluation."""
 
+import logging
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
+from itertools import chain, count
 from pathlib import Path
 from typing import NamedTuple
 
+from filelock import FileLock, Timeout
+
+from allocenv.agents.files.runs import EVALUATIONS_FOLDER
 from allocenv.core.reporting.report import Picture
 from allocenv.evaluation.analysis.result_data import PICTURED
-from allocenv.evaluation.files.result_files import EPISODE_PICTURES, FILE, PLANS, rewrite_document, write_results
+from allocenv.evaluation.files.result_files import (
+    EPISODE_PICTURES,
+    FILE,
+    PLANS,
+    read_results,
+    rewrite_document,
+    write_results,
+)
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables.text import markdown_table
 from allocenv.utils.display.plotting import name_figure, to_png
-from allocenv.utils.errors import ArgumentError
-from allocenv.utils.files.io import write_atomically, write_together
+from allocenv.utils.errors import ArgumentError, UserError
+from allocenv.utils.files.io import write_atomically, write_together, writing
 from allocenv.utils.files.ownership import OutputFiles
 
 TABLE_FILE = "table.md"
+LOCK_FILE = ".saving.lock"
 UNFINISHED = "is_being_saved"  # this entry of `details` stays if saving fails, and lets the command be run again
 
 EVALUATION_FILES = OutputFiles(
     FILE, '"allocenv-results-', ("rows.csv", "rows.parquet", PLANS, TABLE_FILE, *EPISODE_PICTURES)
 )
+
+_log = logging.getLogger(__name__)
 
 
 class PictureFile(NamedTuple):
@@ -36,15 +52,14 @@ class PictureFile(NamedTuple):
 def validate_unused(folder: Path) -> None:
     """Raise UserError if saving an evaluation in this folder would replace an earlier one, or any other file."""
     EVALUATION_FILES.validate_folder(folder)
-    if EVALUATION_FILES.are_in(folder) and not is_unfinished(folder):
+    if is_finished(folder):
         advice = "Choose another folder, or delete that one"
         raise ArgumentError(f"`out`: {folder} holds an earlier evaluation, which would be lost. {advice}.")
 
 
-def is_unfinished(folder: Path) -> bool:
-    """Return whether a folder holds an evaluation that was not saved completely."""
-    file = folder / FILE
-    return os.path.isfile(file) and f'"{UNFINISHED}": true'.encode() in file.read_bytes()
+def is_finished(folder: Path) -> bool:
+    """Return whether a folder holds an evaluation that was saved completely."""
+    return EVALUATION_FILES.are_in(folder) and f'"{UNFINISHED}": true'.encode() not in (folder / FILE).read_bytes()
 
 
 def chart_files(charts: Mapping[str, Picture], origin: str) -> list[PictureFile]:
@@ -54,10 +69,64 @@ def chart_files(charts: Mapping[str, Picture], origin: str) -> list[PictureFile]
     return [PictureFile(name, chart.caption, to_png(chart.figure)) for name, chart in charts.items()]
 
 
-def save_results(results: Results, draw_fn: Callable[[Results], Sequence[PictureFile]], folder: Path) -> list[Path]:
-    """Write the results, their table and the pictures that `draw_fn` returns into a folder. Return the files' paths."""
-    validate_unused(folder)  # another command may have taken it while this one ran
+def save_results(results: Results, draw_fn: Callable[[Results], Sequence[PictureFile]], wanted: Path) -> list[Path]:
+    """Write the results, their table and the pictures that `draw_fn` returns. Return the files' paths.
 
+    They go into the first of `wanted`, `wanted-2` and so on that no other evaluation has taken, even meanwhile.
+    """
+    is_users_choice = wanted.parent.name != EVALUATIONS_FOLDER
+    if is_users_choice and is_finished(wanted) and _holds(wanted, results):  # a command that has failed later on
+        return [wanted / FILE]
+
+    for folder in chain([wanted], (Path(f"{wanted}-{number}") for number in count(2))):
+        if (is_users_choice or not folder.is_symlink()) and _is_free(folder, results):
+            with suppress(Timeout), _locked(folder):
+                if _is_free(folder, results):
+                    files = _write_files(results, draw_fn, folder)
+                    break
+
+    if is_users_choice and folder != wanted:
+        _log.warning("Warning: %s holds another evaluation, so this one is saved in %s.", wanted, folder)
+    return files
+
+
+@contextmanager
+def _locked(folder: Path) -> Iterator[None]:
+    """Create a folder, and keep other commands from saving in it. Raises Timeout if one is doing so."""
+    with writing(folder):
+        folder.mkdir(parents=True, exist_ok=True)
+
+    with FileLock(folder / LOCK_FILE, blocking=False):
+        try:
+            yield
+        finally:
+            with suppress(OSError):  # Windows keeps a file that is open
+                (folder / LOCK_FILE).unlink()
+
+
+def _is_free(folder: Path, results: Results) -> bool:
+    """Return whether a folder has none of our names, or only from a failed attempt to save these results."""
+    if EVALUATION_FILES.are_in(folder):
+        return not is_finished(folder) and _holds(folder, results)
+    return not folder.is_file() and not any(os.path.lexists(folder / name) for name in (FILE, *EVALUATION_FILES.others))
+
+
+def _holds(folder: Path, results: Results) -> bool:
+    """Return whether a folder has these very results, apart from the measured times."""
+
+    def outcome(each: Results) -> str:
+        rows = [
+            (row.method, row.run, row.instance, row.seed, row.limit, row.objective, row.metrics) for row in each.rows
+        ]
+        return repr((each.problem, each.params, each.fingerprints, each.details.get("reference"), rows))
+
+    try:
+        return outcome(read_results(folder)) == outcome(results)
+    except UserError:
+        return False
+
+
+def _write_files(results: Results, draw_fn: Callable[[Results], Sequence[PictureFile]], folder: Path) -> list[Path]:
     # The results come first, so that they are safe even if drawing fails.
     result_files = write_results(replace(results, details={**results.details, UNFINISHED: True}), folder)
 

@@ -10,6 +10,7 @@ from allocenv.core.reporting.rows import Row, methods_of
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.running.assembling import results_without_rows
 from allocenv.evaluation.running.checks import agents_in_this_process, check_leakage, check_users_views
+from allocenv.evaluation.running.identifying import identify_problem
 from allocenv.evaluation.running.job import EvaluationJob
 from allocenv.playing.collecting import ShowProgress
 from allocenv.playing.runner import MethodRunner
@@ -32,7 +33,7 @@ class EvaluationPlan:
     """What remains to be done for a checked job.
 
     Attributes:
-        out: the output folder, if there is one.
+        out: the output folder, if there is one. See `save_results`.
         results: all that is known before the methods run.
         store: where rows are kept as they arrive.
         known_rows: those that it had before.
@@ -80,7 +81,7 @@ def plan_evaluation(
         runner,
         cautions,
         out,
-        replace(results, details=details),
+        replace(results, details=details, identity=identify_problem(job.setting)),
         store,
         known_rows,
         local_tasks=runner.missing_tasks(local_methods, seeds, known_rows),
