@@ -5,27 +5,47 @@ from pathlib import Path
 from typing import Any
 
 from allocenv.agents.config.errors import ConfigError
-from allocenv.agents.config.overrides import flatten_tables, parse_assignments
+from allocenv.agents.config.overrides import flatten_tables, format_assignments, parse_assignments
 from allocenv.agents.config.toml import read_toml
 from allocenv.agents.files import formats
+from allocenv.agents.files.runs import is_run
 from allocenv.agents.files.stored_code import untrusted_file
 from allocenv.utils.code.imports import is_import_path
 from allocenv.utils.code.trust import is_code_trusted
+from allocenv.utils.display.log import warn_once
 
+_STORED_KEYS = {"name", "seed", "train", "agent_params"}
 _ADVICE = "If you trust it, write `allocenv --trust-code COMMAND`, or in Python `with allocenv.trust_code():`"
 
 
 def read_config_file(file: Path) -> dict[str, Any]:
     """Return the tables of a config file. Raises InputError if it is not TOML, or fails `validate_imports`.
 
-    A complete config, such as a run has stored, comes in the present format.
+    A config that allocenv has stored comes in the present format. Before 0.18 that had no number, but it had all of
+    `_STORED_KEYS`. Any other file is written by hand, and means what it would as a dictionary.
     """
     tables = read_toml(file)
-    if tables.get("inherit") is False:
-        tables = formats.CONFIG.upgraded(tables, str(file), ConfigError)
+    is_unnumbered = formats.CONFIG.key not in tables
+    if tables.get("inherit") is not False or (is_unnumbered and not tables.keys() >= _STORED_KEYS):
+        validate_imports(tables, file)
+        return tables
 
-    validate_imports(tables, file)
+    given_keys = set(flatten_tables(tables))
+    tables = upgraded_config(tables, file)
+    added = {key: value for key, value in flatten_tables(tables).items() if key not in given_keys}
+    if added and is_unnumbered and not is_run(file.parent):
+        warn_once(
+            f"Note: {file} looks like a config that allocenv stored before 0.18, so it keeps "
+            f"{', '.join(format_assignments(added))}. For today's defaults, begin it with "
+            f"{formats.CONFIG.key} = {formats.CONFIG.number}."
+        )
     return tables
+
+
+def upgraded_config(tables: Mapping[str, Any], file: Path) -> dict[str, Any]:
+    """Return a stored config in the present format. A migration may import its problem, so that is checked first."""
+    validate_imports(tables, file)
+    return formats.CONFIG.upgraded(tables, str(file), ConfigError)
 
 
 def validate_imports(tables: Mapping[str, Any], file: Path) -> None:

@@ -1,13 +1,12 @@
 """The migrations of `formats.py`. Each describes what earlier versions have stored, so none may ever change."""
 
 import re
+from itertools import takewhile
 from typing import Any
 
-from allocenv.problems.registry import built_in_names, split_form
+from allocenv.problems.registry import PROBLEMS, REGISTRY, built_in, built_in_names, is_user_defined, split_form
+from allocenv.utils.errors import UserError
 from allocenv.utils.migrations import UnconvertibleError
-
-#: The table of a migrated config that holds, by built-in problem, the defaults that its subclasses then had.
-EARLIER_DEFAULTS = "earlier_defaults"
 
 #: A run of format 1 could be resumed with other values of these.
 _CHANGEABLE_KEYS = [
@@ -38,7 +37,7 @@ _PRETRAINED_WEIGHTS = {
 
 def config_without_guard(tables: dict[str, Any]) -> dict[str, Any]:
     """Remove storage's parameter `guard`. It never affected the windows on which an agent trains."""
-    if str(tables.get("problem")).partition("/")[0] == "storage":
+    if _has_built_in_param(tables, "storage", "guard"):
         for name in ("params", "train_params"):
             if isinstance(tables.get(name), dict):
                 tables[name] = {key: value for key, value in tables[name].items() if key != "guard"}
@@ -46,17 +45,28 @@ def config_without_guard(tables: dict[str, Any]) -> dict[str, Any]:
 
 
 def config_in_view(problem: str, view: int, tables: dict[str, Any]) -> dict[str, Any]:
-    """Write the view that was a built-in problem's default, unless the config names one.
-
-    Nothing may be imported here, so it is not known which problem a user's class extends. Its config gets the value
-    under `EARLIER_DEFAULTS`, which `RunConfig.from_dict` resolves.
-    """
-    name = str(tables.get("problem"))
-    if name not in built_in_names():
-        tables.setdefault(EARLIER_DEFAULTS, {}).setdefault(problem, {}).setdefault("view", view)
-    elif split_form(name)[0] == problem and isinstance(params := tables.get("params", {}), dict):
+    """Write the view that was a built-in problem's default, unless the config names one."""
+    if _has_built_in_param(tables, problem, "view") and isinstance(params := tables.get("params", {}), dict):
         tables["params"] = {**params, "view": params.get("view", view)}
     return tables
+
+
+def _has_built_in_param(tables: dict[str, Any], problem: str, param: str) -> bool:
+    """Return whether a config's problem is this built-in one, or a subclass that does not declare the parameter itself.
+
+    Every migration of a parameter asks this. It imports a user's class, so the config's imports must have been checked.
+    """
+    name = str(tables.get("problem"))
+    if name in built_in_names():
+        return name == problem or (name not in REGISTRY and name.startswith(f"{problem}/"))
+
+    try:
+        problem_class = PROBLEMS.find(split_form(name)[0])
+    except UserError:  # the config's reader then says so
+        return False
+
+    own_classes = takewhile(is_user_defined, problem_class.__mro__)
+    return built_in(problem_class) == problem and not any(param in vars(cls) for cls in own_classes)
 
 
 def manifest_with_choices(manifest: dict[str, Any]) -> dict[str, Any]:

@@ -20,4 +20,5 @@ def enter(tmp_path, monkeypatch):
     monkeypatch.setattr(sys, "path", list(sys.path))  # loading a user's problem adds the working folder
     monkeypatch.setattr("allocenv.utils.processes.workers.usable_cores", lambda: 1)
     yield enter
-    sys.modules.pop("crates", None)
+    for module in ("crates", "doubled"):
+        sys.modules.pop(module, None)

@@ -32,6 +32,15 @@ class MyTask(TaskAllocation):
     pass
 
 
+class MyStorage(PROBLEMS["storage"]):
+    pass
+
+
+@dataclass(frozen=True)
+class Guarded(PROBLEMS["storage"]):
+    guard: bool = True
+
+
 @pytest.fixture(autouse=True)
 def in_empty_folder(tmp_path, monkeypatch):
     (tmp_path / "days").mkdir()
@@ -59,6 +68,34 @@ def test_a_run_of_task_and_those_that_start_from_it_keep_its_view(problem, is_ol
     assert RunConfig.load(run / "config.toml").make_problem().view == view
     assert adapted(problem, {"init": "run"}).make_problem().view == view
     assert adapted(problem, {"init": "run", "view": 2}).make_problem().view == 2
+
+
+@pytest.mark.parametrize("problem", ["storage", "storage/migration", f"{__name__}:MyStorage"])
+def test_a_removed_parameter_is_dropped_from_the_runs_of_a_subclass_too(problem):
+    config = RunConfig.load(problem)
+    run = store_run(replace(config, params={**config.params, "guard": False}), is_old=True)
+
+    assert RunConfig.of_run(run) == config
+
+
+def test_a_subclass_keeps_its_own_parameter_of_that_name():
+    config = RunConfig.load(f"{__name__}:Guarded", {"guard": False})
+
+    assert RunConfig.of_run(store_run(config, is_old=True)).params["guard"] is False
+
+
+def test_a_handwritten_config_has_todays_view_and_a_copy_of_an_old_run_says_that_it_has_not(caplog):
+    Path("mine.toml").write_text('problem = "task"\nagent = "two_stage"\ninherit = false\n')
+    Path("copy.toml").write_text(format_toml(RunConfig.load("task").to_dict()))
+
+    assert RunConfig.load("mine.toml").view == 2
+    assert not caplog.text
+    assert RunConfig.load("copy.toml").view == 1
+    assert "keeps params.view=1" in caplog.text
+
+    advised_line = caplog.text.partition("begin it with ")[2].partition(".")[0]
+    Path("copy.toml").write_text(f"{advised_line}\n{Path('copy.toml').read_text()}")
+    assert RunConfig.load("copy.toml").view == 2
 
 
 @pytest.mark.parametrize("problem", ["vm", "budget/rounds", "allocenv.examples.bin_packing:BinPacking"])
