@@ -18,7 +18,7 @@ from allocenv.core.instances.instance_sets import TEST
 from allocenv.core.instances.origin import SYNTHETIC
 from allocenv.core.instances.own_data import all_instances
 from allocenv.problems.origins import origin_of
-from allocenv.problems.registry import PROBLEMS, are_related, built_in
+from allocenv.problems.registry import PROBLEMS, are_related, built_in, has_built_in_solvers
 from allocenv.utils.errors import UserError
 from allocenv.utils.files.paths import MissingData
 
@@ -70,6 +70,14 @@ class TrainingRecord:
         if not are_related(self.problem_class, problem_class):
             expected = built_in(problem_class) or problem_class.__name__
             raise UserError(f"{self.name}: problem: found {self.config.problem!r}, expected {expected!r}.")
+
+    def validate_rules(self, problem_class: type[Problem], command: str) -> None:
+        """Raise UserError if a command would play the agent on a class that lacks the rules of its training."""
+        if drops_rules(self.problem_class, problem_class):
+            raise UserError(
+                f"{self.name} was trained under the rules of {self.config.problem}, and {command} would ignore them. "
+                "To play it under those, name its run alone to `evaluate` or `watch`."
+            )
 
     def interface(self, problem_class: type[Problem]) -> dict[str, Any]:
         """Return the values that the agent needs of the `interface_params` of a class. See `validate_class`."""
@@ -142,6 +150,16 @@ class TrainingRecord:
             yield Exposure.TRAINED, training_instances(self.make_problem(), self.config.seed)
         if _has_own_overlap(problem) and self.data.validation and "source" in self.config.train_params:
             yield Exposure.VALIDATED, list(all_instances(self.config.make_validation_problem()))
+
+
+def drops_rules(trained_on: type[Problem], played_on: type[Problem]) -> bool:
+    """Return whether one class has changed the rules of a built-in problem, and the other has the built-in ones."""
+
+    def has_built_in_rules(problem_class: type[Problem]) -> bool:
+        return has_built_in_solvers(problem_class) and not problem_class.changes_rules
+
+    is_subclass = built_in(trained_on) is not None and are_related(trained_on, played_on)
+    return is_subclass and has_built_in_rules(played_on) and not has_built_in_rules(trained_on)
 
 
 def _can_read(config: RunConfig) -> bool:

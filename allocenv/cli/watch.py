@@ -10,6 +10,7 @@ import allocenv
 from allocenv.cli import options
 from allocenv.utils.display.console import print_lines, report_console
 from allocenv.utils.errors import UserError
+from allocenv.utils.files.ownership import write_sealed
 
 DEFAULT_FOLDER = Path("out")
 _NOT_IN_FILE_NAME = re.compile(r"[^\w.,=-]")
@@ -32,5 +33,5 @@ def watch_command(
 
     animation = allocenv.watch(problem, agent, instances=instances, params=options.parse_settings(set_))
     file = out or DEFAULT_FOLDER / f"{_NOT_IN_FILE_NAME.sub('-', animation.name)}.gif"
-    animation.save(file)
+    write_sealed({file: animation.gif}, typer.echo)
     print_lines(report_console(), [animation.caption, *animation.notes, f"Written: {file}"])

@@ -1,5 +1,6 @@
 """What `allocenv.compare` returns: the joined results, and every format in which they are shown."""
 
+import logging
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -29,12 +30,14 @@ from allocenv.utils.display.console import print_lines, printed_text
 from allocenv.utils.display.escaping import markdown_text
 from allocenv.utils.errors import ArgumentError, UserError
 from allocenv.utils.files.io import write_together
-from allocenv.utils.files.ownership import OutputFiles
+from allocenv.utils.files.ownership import OutputFiles, write_sealed
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 _NOT_IN_A_FILE_NAME = re.compile(r"\W")
+
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, repr=False)
@@ -115,13 +118,18 @@ class Comparison:
         if (markdown or latex) and not self.evaluations:
             raise UserError("--markdown and --latex need an evaluation. Run `allocenv evaluate` on these runs first.")
 
-        files = {} if html is None else self._report_files(html)
+        texts: dict[Path, str] = {}
+        figures: dict[Path, str | bytes] = {}
+        if html is not None:
+            texts[html], figures = self._report(html)
         if markdown is not None:
-            files[markdown] = self.to_markdown()
+            texts[markdown] = self.to_markdown()
         if latex is not None:
-            files[latex] = self.to_latex()
-        write_together(files)
-        return replace(self, files=tuple(files))
+            texts[latex] = self.to_latex()
+
+        write_sealed(texts, _log.warning)
+        write_together(figures)
+        return replace(self, files=(*texts, *figures))
 
     def _print_evaluations(self, console: Console) -> None:
         if len(self.evaluations) == 1 or self.details or self.metrics:
@@ -137,7 +145,8 @@ class Comparison:
         if len(self.evaluations) > 1 and not self.metrics:
             print_evaluations(console, [evaluation.results for evaluation in self.evaluations], self.reference)
 
-    def _report_files(self, html: Path) -> dict[Path, str | bytes]:
+    def _report(self, html: Path) -> tuple[str, dict[Path, str | bytes]]:
+        """Return the page, and the files of its figures."""
         figures: dict[Path, str | bytes] = {}
         if self.curve_groups:
             csv, pdf = _paths_beside(html, "curves", curves.CSV_HEADER)
@@ -152,7 +161,7 @@ class Comparison:
             joined = JoinedSection(self._series_grid(self.series), series_chart.plot_series(*arguments))
 
         page = render_report(self.evaluations, self.curve_groups, self.reference, self.searches, self.metrics, joined)
-        return {html: page, **figures}
+        return page, figures
 
     def _chosen_grid(self, evaluation: SavedEvaluation) -> Grid | None:
         """Return the table of the chosen metrics, which takes the place of the usual one; None if it has none."""

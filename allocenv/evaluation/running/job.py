@@ -8,7 +8,7 @@ import numpy as np
 
 from allocenv.agents.acting.agent import Agent
 from allocenv.agents.config.overrides import flatten_tables
-from allocenv.agents.data.training_record import TrainingRecord
+from allocenv.agents.data.training_record import TrainingRecord, drops_rules
 from allocenv.agents.files.model_cards import model_cards
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.agents.files.training_summary import TrainingSummary
@@ -213,6 +213,11 @@ class EvaluationJob:
         names_by_difference: dict[str, list[str]] = {}
         for name, params in training_params.items():
             if params is not None and (difference := spec_of(problem).report.outside_training(problem, params)):
+                names_by_difference.setdefault(difference, []).append(name)
+
+        for name, record in self._own_records().items():
+            if drops_rules(record.problem_class, type(problem)):
+                difference = f"under the rules of {record.config.problem}, which do not hold here"
                 names_by_difference.setdefault(difference, []).append(name)
 
         return [

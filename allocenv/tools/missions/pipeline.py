@@ -16,6 +16,7 @@ from allocenv.problems.missions.readers.tables import is_table
 from allocenv.problems.missions.readers.to_routing import to_routing_mission
 from allocenv.problems.missions.readers.values import parse_coordinates, parse_objective, parse_time
 from allocenv.problems.missions.routing.model import BENCHMARK_SPEED
+from allocenv.problems.registry import PROBLEMS
 from allocenv.tools.missions.current import ReplanRequest
 from allocenv.tools.missions.document import Plan, write_plan
 from allocenv.tools.missions.figure import plan_figure
@@ -106,6 +107,8 @@ def plan_missions(
     if agent is not None and replan_request is not None:
         raise UserError("--agent: cannot be combined with --current, since an agent plans the whole day anew.")
     own_agent = None if agent is None else load(agent)
+    if own_agent is not None and own_agent.training_record is not None:
+        own_agent.training_record.validate_rules(PROBLEMS["missions"], "`plan missions`")
 
     start_time = clock.now()
     file = read_mission_file(source, tasks, carried_names)

@@ -6,16 +6,20 @@ So nothing removes a whole tree: files are removed by the names that we give the
 import filecmp
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
 from allocenv.utils.errors import UserError
-from allocenv.utils.files.io import PARTIAL_NAME, rename, writing
+from allocenv.utils.files.io import PARTIAL_NAME, rename, write_together, writing
+from allocenv.utils.hashing import checksum
 
 type InputPath = str | os.PathLike[str] | None  # None for an option that is not given
+
+# Any other file simply ends with the seal. Readers of a GIF stop before it, at the trailer.
+_COMMENT_FORMS = {".tex": "% {}\n", ".md": "\n<!-- {} -->\n", ".html": "<!-- {} -->\n"}
 
 
 class OutputFiles(NamedTuple):
@@ -106,6 +110,25 @@ def keeping_earlier(file: Path, report: Callable[[str], None]) -> Iterator[None]
                     kept_file.unlink()
                 else:
                     report(f"The earlier {file} had other content, and is kept as {kept_file}.")
+
+
+def write_sealed(contents: Mapping[Path, str | bytes], report: Callable[[str], None]) -> None:
+    """Write files under names that the user has chosen. Each gets a checksum of itself, as a comment at its end.
+
+    So the next call knows which files are ours and unedited, and replaces them. Any other is set aside, and reported.
+    """
+    for file in filter(os.path.isfile, contents):
+        with writing(file):
+            earlier = file.read_bytes()
+            if earlier != _sealed(file, earlier[: -len(_sealed(file, b""))]):
+                report(f"The earlier {file} may hold work of yours, and is kept as {set_aside(file)}.")
+
+    write_together({file: _sealed(file, content) for file, content in contents.items()})
+
+
+def _sealed(file: Path, content: str | bytes) -> bytes:
+    data = content.encode("utf-8", "backslashreplace") if isinstance(content, str) else content
+    return data + _COMMENT_FORMS.get(file.suffix.lower(), "{}").format(f"allocenv {checksum(data)}").encode()
 
 
 def validate_not_input(outputs: Iterable[Path], inputs: Iterable[InputPath], option: str) -> None:
