@@ -407,7 +407,8 @@ def compare(
             with a column for each value, and one figure. They must agree in their rules, instance set, time limit and
             other parameters. To let others vary along with it, add their names, as in `"n_pms,max_moves"`.
         metrics: the keys of the problem's `metrics` to show, as a list or a comma-separated string. `"objective"` is
-            one of them. Each mean comes with its paired difference to the reference.
+            one of them. Each mean comes with its paired difference to the reference. With `by`, two metrics are also
+            drawn against each other.
         reference: the baseline for paired differences, as for `evaluate`.
         show: the rows and curves to show, in order, each as `"NAME"` or `"LABEL=NAME"`; by default all.
         details: whether to add all metrics, and to print the runs' validation and each evaluation's full table.

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from allocenv.agents.files.runs import without_seed
+from allocenv.utils.code.imports import is_import_path
 
 #: A run's settings as texts, by dotted key; see `RunConfig.shown_settings`.
 type Settings = Mapping[str, str]
@@ -15,6 +16,7 @@ MAX_SHOWN_SETTINGS = 3
 #: These keys come first, since a change of one entails many others.
 _LEADING_KEYS = ("problem", "agent", "input", "init", "train.shards", "params.")
 _SETTINGS_IN_NAME = re.compile(r"-[\w.]+=.*?(?=-seed[0-9]|@|$)")
+_HASH_IN_NAME = re.compile(r"-config=[0-9a-f]{12}(?![0-9a-f])")
 _REMARK = re.compile(r" \[.*\]$")
 
 
@@ -46,11 +48,11 @@ def with_differences(names: Sequence[str], settings: Sequence[Settings]) -> list
         namesakes = [other for other, each in zip(settings, families, strict=True) if each == family and other]
         keys = differing_keys(namesakes) if own else []
         if not keys:
-            labels.append(name)
+            labels.append(_HASH_IN_NAME.sub("", name) if own else name)
             continue
 
         shown_keys = keys if len(keys) <= MAX_SHOWN_SETTINGS else _telling_keys(keys, namesakes)
-        parts = [f"{short_key(key, keys)}={own[key]}" for key in shown_keys if key in own] or ["default"]
+        parts = [_describe_setting(key, own[key], keys, namesakes) for key in shown_keys if key in own] or ["default"]
         ending = ", ..." if len(shown_keys) < len(keys) else ""
         labels.append(f"{_plain_name(name)} [{', '.join(parts)}{ending}]")
     return labels
@@ -77,6 +79,14 @@ def short_key(key: str, keys: Sequence[str]) -> str:
     last_part = key.rpartition(".")[2]
     is_ambiguous = any(other != key and other.rpartition(".")[2] == last_part for other in keys)
     return key.removeprefix("params.") if is_ambiguous else last_part
+
+
+def _describe_setting(key: str, value: str, keys: Sequence[str], namesakes: Sequence[Settings]) -> str:
+    """Return a text such as `gamma=0.9`. A class is given without its module, and the problem without its key."""
+    values = {other[key] for other in namesakes if key in other}
+    if is_import_path(value) and len({each.rpartition(":")[2] for each in values}) == len(values):
+        value = value.rpartition(":")[2]
+    return value if key == "problem" else f"{short_key(key, keys)}={value}"
 
 
 def _is_under(key: str, leading: str) -> bool:

@@ -29,7 +29,8 @@ def compare_command(
         str | None,
         typer.Option(
             metavar="NAME,...",
-            help="Comma-separated metrics of the problem, or objective, to show with paired differences.",
+            help="Comma-separated metrics of the problem, or objective, to show with paired differences. "
+            "With --by, two are also drawn against each other.",
         ),
     ] = None,
     reference: Reference = None,

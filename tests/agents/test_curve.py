@@ -165,8 +165,8 @@ def test_a_variant_shares_a_chart_with_its_control_and_the_lines_that_hold_for_b
     (group,) = learning_curves([variant, run_with(tiny(), 0, {0: 0}, search=-12.0)])
 
     assert [curve.name for curve in group.curves] == [
-        "base-seed0 [problem=vm]",
-        f"base-seed0 [problem={__name__}:Variant, penalty=0.5]",
+        "base-seed0 [vm]",
+        "base-seed0 [Variant, penalty=0.5]",
     ]
     assert list(group.baselines) == ["naive", "rule"]
 

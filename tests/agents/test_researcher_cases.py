@@ -62,7 +62,7 @@ def test_a_custom_algorithm_is_trained_and_evaluated(succeeds):
 
     succeeds(*EVALUATE, "--agent", "runs", "--out", "out")
     names = {name.partition(",")[0].removesuffix("]") for name in table_in("out").index}
-    assert names == {"greedy", "tiny-seed0 [agent=own_algorithm:Cooling", "tiny-seed0 [agent=maskable_ppo"}
+    assert names == {"greedy", "tiny-seed0 [agent=Cooling", "tiny-seed0 [agent=maskable_ppo"}
 
     custom_weights = allocenv.load("runs/vm/Cooling/tiny-seed0/checkpoints/last").weights
     stock_weights = allocenv.load("runs/vm/maskable_ppo/tiny-seed0/checkpoints/last").weights

@@ -114,11 +114,10 @@ def _is_free(folder: Path, results: Results) -> bool:
 def _holds(folder: Path, results: Results) -> bool:
     """Return whether a folder has these very results, apart from the measured times."""
 
-    def outcome(each: Results) -> str:
-        rows = [
-            (row.method, row.run, row.instance, row.seed, row.limit, row.objective, row.metrics) for row in each.rows
-        ]
-        return repr((each.problem, each.params, each.fingerprints, each.details.get("reference"), rows))
+    def outcome(each: Results) -> object:
+        rows = [(row.method, row.run, row.instance, row.seed, row.limit, row.objective) for row in each.rows]
+        probes = each.identity and each.identity.probes
+        return each.problem, each.params, each.fingerprints, probes, each.details.get("reference"), rows
 
     try:
         return outcome(read_results(folder)) == outcome(results)

@@ -75,12 +75,12 @@ class Comparison:
     def to_latex(self) -> str:
         """Return the tables as LaTeX, each a `tabular` that needs the package booktabs."""
         if self.series is not None:
-            return grid_as_latex(self._series_grid(self.series))
+            return grid_as_latex(self._series_grid(self.series).with_notes(self._series_doubts(self.series)))
 
         tables = []
         for evaluation in self.evaluations:
             if grid := self._chosen_grid(evaluation):
-                tables.append(grid_as_latex(grid))
+                tables.append(grid_as_latex(grid.with_notes(doubts(evaluation.results))))
             else:
                 tables.append(latex_table(evaluation.results, evaluation.applicable_reference(self.reference)))
                 tables += map(grid_as_latex, self._detail_grids(evaluation))
@@ -95,6 +95,16 @@ class Comparison:
         if self.series is None:
             raise UserError("This figure needs `by`. For the learning curves, call allocenv.plot_curves.")
         return series_chart.series_figure(self.series, self._series_metrics, self.reference)
+
+    def trade_off_figure(self) -> "Figure":
+        """Return the figure of one metric against another, with a line for each method through the values of `by`.
+
+        Raises:
+            UserError: the comparison was made without `by`, or without exactly two `metrics`.
+        """
+        if self.series is None or len(self.metrics) != 2:
+            raise UserError("This figure needs `by`, and two `metrics`: one for each axis.")
+        return series_chart.trade_off_figure(self.series, self.metrics, self.reference)
 
     def print(self, console: Console) -> None:
         """Print the tables, and what was left out."""
@@ -156,9 +166,13 @@ class Comparison:
         if self.series is not None:
             arguments = self.series, self._series_metrics, self.reference
             name = _NOT_IN_A_FILE_NAME.sub("_", self.series.parameter)
-            csv, pdf = _paths_beside(html, f"by_{name}", series_chart.CSV_HEADER)
+            csv, pdf, trade_off = _paths_beside(html, f"by_{name}", series_chart.CSV_HEADER, "_trade_off")
             figures |= {csv: series_chart.series_csv(*arguments), pdf: to_pdf(self.figure())}
-            joined = JoinedSection(self._series_grid(self.series), series_chart.plot_series(*arguments))
+            svgs = series_chart.plot_series(*arguments)
+            if len(self.metrics) == 2:
+                figures[trade_off] = to_pdf(self.trade_off_figure())
+                svgs.insert(0, series_chart.plot_trade_off(*arguments))
+            joined = JoinedSection(self._series_grid(self.series).with_notes(self._series_doubts(self.series)), svgs)
 
         page = render_report(self.evaluations, self.curve_groups, self.reference, self.searches, self.metrics, joined)
         return page, figures
@@ -185,8 +199,10 @@ class Comparison:
         return with_their_columns(by_header)
 
 
-def _paths_beside(html: Path, ending: str, csv_header: str) -> tuple[Path, Path]:
-    """Return the paths of a figure's numbers and of its PDF, beside the report. Raises UserError if they are taken."""
-    csv, pdf = (html.with_name(f"{html.stem}_{ending}{suffix}") for suffix in (".csv", ".pdf"))
-    OutputFiles(csv.name, csv_header, (pdf.name,)).validate_folder(html.parent, option="--html")
-    return csv, pdf
+def _paths_beside(html: Path, ending: str, csv_header: str, *further_endings: str) -> list[Path]:
+    """Return the paths of some numbers and of their PDFs, beside the report. Raises UserError if they are taken."""
+    csv, *pdfs = (
+        f"{html.stem}_{ending}{rest}" for rest in (".csv", ".pdf", *(f"{each}.pdf" for each in further_endings))
+    )
+    OutputFiles(csv, csv_header, tuple(pdfs)).validate_folder(html.parent, option="--html")
+    return [html.with_name(name) for name in (csv, *pdfs)]

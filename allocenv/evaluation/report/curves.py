@@ -8,6 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.agents.config import RunConfig
+from allocenv.agents.config.overrides import PARAMS_PREFIX
 from allocenv.agents.files import formats
 from allocenv.agents.files.labels import group_names
 from allocenv.agents.files.runs import RESULTS_FILE, group_seeds
@@ -182,6 +183,7 @@ def _curve_group(runs: Sequence[StoredRun]) -> CurveGroup:
         first.scale,
         first.summary.origin,
         first.summary.naive,
+        {key.removeprefix(PARAMS_PREFIX): value for key, value in settings[0].items() if key.startswith(PARAMS_PREFIX)},
     )
 
 

@@ -20,6 +20,7 @@ from allocenv.evaluation.tables.sentences import (
     NOT_SIGNIFICANT_SENTENCE,
     count_instances,
     describe_coverage,
+    describe_missing_values,
     enumeration,
     setting_sentences,
     table_title,
@@ -97,6 +98,7 @@ def metrics_grid(results: ResultData, metrics: Sequence[str], reference: str | N
     notes = [
         *_describe_differences(rows.values(), reference, [results]),
         *_define_metrics(results, metrics),
+        *describe_missing_values(results, metrics),
         *_describe_methods(results, summaries),
     ]
     return Grid(
@@ -124,7 +126,11 @@ def series_grid(series: Series, metrics: Sequence[str], reference: str | None = 
         for header, results in evaluations.items()
     }
     sentences = {
-        header: [*_describe_methods(results, summaries[header]), *_describe_setting(results)]
+        header: [
+            *describe_missing_values(results, metrics),
+            *_describe_methods(results, summaries[header]),
+            *_describe_setting(results),
+        ]
         for header, results in evaluations.items()
     }
     notes = [

@@ -3,6 +3,8 @@
 import math
 from collections.abc import Collection, Sequence
 
+import numpy as np
+
 from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.checker.leakage import NOT_REPRODUCIBLE, describe_warning
 from allocenv.core.problem.episode import AT_A_HORIZON, DEAD_END
@@ -22,6 +24,7 @@ from allocenv.evaluation.analysis.summary import (
     gap_unit,
     has_scale_methods,
     is_valid,
+    metric_by_run,
     row_gaps,
     scale_of,
     summarize,
@@ -75,7 +78,25 @@ def short_notes(results: ResultData, reference: str | None = None) -> list[str]:
         sentences += map(str, _bound_notes(results))
     if any(column.is_main for column in results.columns):
         sentences.append(results.caption)
+    sentences += describe_missing_values(results, [column.metric for column in results.columns if column.is_main])
     return [*sentences, *setting_sentences(results)]
+
+
+def describe_missing_values(results: ResultData, metrics: Sequence[str]) -> list[str]:
+    """Return a sentence for each of these metrics whose mean, for some method, leaves out episodes that lack it."""
+    results = results.final()
+
+    sentences = []
+    for metric in dict.fromkeys(metrics):
+        is_known = {method: ~np.isnan(metric_by_run(results, method, metric)) for method in results.methods}
+        counts = [
+            f"{known.sum()} of {known.size} for {method}"
+            for method, known in is_known.items()
+            if known.any() and not known.all()
+        ]
+        if counts:
+            sentences.append(f"The mean of {metric} covers only the episodes that have it: {enumeration(counts)}.")
+    return sentences
 
 
 def setting_sentences(results: ResultData) -> list[str]:
@@ -142,8 +163,9 @@ def footnotes(results: ResultData) -> list[Note]:
     """Return all notes that belong under a table in a file, besides its `legend`."""
     gap = Note("Gap: the mean of the instances' gaps to their best known values.", Weight.DETAIL)
     measurement = [Note(sentence, Weight.DETAIL) for sentence in _describe_measurement(results)]
-    trainings = [Note(sentence, Weight.SETTING) for sentence in describe_differences(results)]
-    return [*([gap] if results.best_known else []), *_result_notes(results), *trainings, *measurement]
+    missing_values = describe_missing_values(results, [column.metric for column in results.columns])
+    setting = [Note(sentence, Weight.SETTING) for sentence in (*missing_values, *describe_differences(results))]
+    return [*([gap] if results.best_known else []), *_result_notes(results), *setting, *measurement]
 
 
 def _describe_measurement(results: ResultData) -> list[str]:

@@ -12,7 +12,8 @@ import pytest
 from scipy.stats import ttest_rel
 
 import allocenv
-from allocenv.core.reporting.rows import Row
+from allocenv.agents.files.runs import CheckpointInfo
+from allocenv.core.reporting.rows import Column, Row
 from allocenv.evaluation.analysis.metrics import measure
 from allocenv.evaluation.analysis.result_data import DEFAULTS
 from allocenv.evaluation.files.result_files import write_results
@@ -175,3 +176,80 @@ def test_the_figure_shows_each_mean_with_its_interval():
     assert list(line.get_ydata()) == pytest.approx([2.7, 18, 90])
     assert bars.get_segments()[2][:, 1] == pytest.approx([63.85, 116.15], abs=0.01)
     assert list(differences.containers[0][0].get_ydata()) == pytest.approx([-10] * 3)
+
+
+def swept(weight, name, **settings):
+    """Return results at a weight, with a run of this name and these further settings."""
+    results = results_at(100, {"rule": 1.0, name: 0.5 + weight}, weight=str(weight))
+    all_settings = {"problem": "hosts", "agent": "two_stage", "params.weight": str(weight), **settings}
+    return replace(results, checkpoints={name: (CheckpointInfo(True, 1, 1, 1, run=name, settings=all_settings),)})
+
+
+def row_names(evaluations, **options):
+    return [row[0] for row in cells_of(allocenv.compare(evaluations, by="weight", **options).to_markdown())[1:]]
+
+
+@pytest.mark.parametrize(
+    ("names", "shared_name"),
+    [
+        (["ours-weight=0.1", "ours-weight=0.2"], "ours"),
+        (["two_stage-seed0", "two_stage-config=5f0c1d2e3a4b-seed0"], "two_stage"),
+        (["light", "heavy"], "two_stage"),
+    ],
+)
+def test_runs_that_differ_only_in_the_parameter_share_a_row(names, shared_name):
+    evaluations = [swept(0.1, names[0]), swept(0.2, names[1])]
+
+    assert row_names(evaluations) == [shared_name, "rule"]
+    assert row_names(evaluations, show=[f"Ours={shared_name}"]) == ["Ours"]
+    assert row_names(evaluations, show=[f"Ours={name}" for name in names]) == ["Ours"]
+
+
+def test_runs_with_other_settings_keep_their_rows():
+    evaluations = [swept(0.1, "ours-weight=0.1", gamma="0"), swept(0.2, "ours-weight=0.2", gamma="1")]
+
+    assert sorted(row_names(evaluations)) == ["ours-weight=0.1", "ours-weight=0.2", "rule"]
+
+
+@pytest.mark.parametrize("by", [None, "n_hosts"])
+def test_every_table_says_how_many_episodes_have_a_metric(by):
+    def lacking_one(results):
+        rows = [
+            replace(row, metrics={}) if (row.method, row.instance) == ("mine", "i0") else row for row in results.rows
+        ]
+        return replace(results, rows=rows, columns=(Column("energy", "energy_kwh", is_main=True, is_absolute=True),))
+
+    evaluations = list(map(lacking_one, SIZES))
+    comparison = allocenv.compare(evaluations, by=by, metrics="energy_kwh")
+
+    for text in (repr(comparison), comparison.to_markdown(), repr(evaluations[0]), evaluations[0].to_markdown()):
+        assert "3 of 4 for mine" in " ".join(text.split())
+    assert "episodes that have it" not in repr(allocenv.compare(SIZES, by=by, metrics="energy_kwh"))
+
+
+@pytest.mark.slow
+def test_two_metrics_are_drawn_against_each_other(tmp_path):
+    comparison = allocenv.compare(SIZES, by="n_hosts", metrics="objective,energy_kwh", html=tmp_path / "r.html")
+    (axes,) = comparison.trade_off_figure().axes
+    line, _, _ = axes.containers[0]
+
+    assert line.get_xydata() == pytest.approx(np.array([[2.7, 697.3], [18, 682], [90, 610]]))
+    assert (axes.get_xlabel(), axes.get_ylabel()) == ("cost ↓", "energy_kwh")
+    assert {"3", "100"} <= {text.get_text() for text in axes.texts}
+    assert tmp_path / "r_by_n_hosts_trade_off.pdf" in comparison.files
+    with pytest.raises(allocenv.UserError, match="two `metrics`"):
+        allocenv.compare(SIZES, by="n_hosts").trade_off_figure()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["figure", "trade_off_figure"])
+def test_long_labels_stay_on_the_page(kind):
+    factors = {f"an agent with a long name, and then some more words, number {number}": number for number in (1, 2, 3)}
+    objective = "net value earned less added cost, in a unit with a long name"
+    evaluations = [replace(results_at(size, {"rule": 1.0, **factors}), objective=objective) for size in (3, 20)]
+
+    figure = getattr(allocenv.compare(evaluations, by="n_hosts", metrics="objective,energy_kwh"), kind)()
+    figure.draw_without_rendering()
+
+    box, (width, height) = figure.get_tightbbox(), figure.get_size_inches()
+    assert max(-box.x0, -box.y0, box.x1 - width, box.y1 - height) <= 0
