@@ -484,6 +484,9 @@ def watch(
     is_name = isinstance(agent, str) and not os.path.exists(agent)
     baseline = str(agent) if is_name and is_baseline_name(subject.problem_class, str(agent)) else None
     groups = subject.agent_groups({} if baseline else _agent_groups(agent))
+    for record in filter(None, (each.training_record for runs in groups.values() for each in runs)):
+        record.validate_rules(subject.problem_class, f"`watch {subject.problem_name}`")
+
     params_for_files = partial(_params_for_files, subject)
     setting = choose_setting(subject.problem, subject.params, instances, N_CANDIDATES, groups, params_for_files)
     job = EvaluationJob(setting, groups, Against((NAIVE,)), seconds=1.0, seed=0, seeds=1)

@@ -1,5 +1,6 @@
 """`evaluate` takes several problems and folders of runs, and its pictures show the user's agent."""
 
+import os
 import re
 import shlex
 import shutil
@@ -7,10 +8,10 @@ from pathlib import Path
 
 import pytest
 from matplotlib.figure import Figure
+from PIL import Image
 
 import allocenv
 from allocenv.evaluation.files.result_files import read_results
-from allocenv.evaluation.files.saving import save_results
 from allocenv.evaluation.running import drawing, run, several
 from allocenv.utils.display.plotting import name_figure
 from allocenv.utils.processes import workers
@@ -163,11 +164,73 @@ def test_a_report_replaces_no_file_of_another_kind(runs, fails, option):
     assert f"{option}: this would replace log.csv" in fails("compare", runs, option, "log.csv")
 
 
-def test_results_that_another_command_has_saved_meanwhile_are_not_replaced(runs, succeeds):
-    succeeds("evaluate", runs / "vm", *QUICK_OPTIONS, "--out", "out")
+@pytest.mark.parametrize("name", ["paper.tex", "README.md", "index.html"])
+def test_a_report_replaces_only_its_own_unedited_file(runs, succeeds, name):
+    succeeds("evaluate", runs / "vm", *QUICK_OPTIONS, "--out", "results")
+    option = {".tex": "--latex", ".md": "--markdown", ".html": "--html"}[Path(name).suffix]
 
-    with pytest.raises(allocenv.UserError, match="holds an earlier evaluation"):
-        save_results(read_results(Path("out")), lambda results: [], Path("out"))
+    def kept_after_a_report(*options):
+        succeeds("compare", "results", option, name, *options)
+        return [file.read_text("utf-8") for file in sorted(Path().glob(f"{name}.kept-*"))]
+
+    Path(name).write_text("a year of work")
+    assert kept_after_a_report() == kept_after_a_report("--details") == ["a year of work"]
+
+    Path(name).write_text(edited := "a caption" + Path(name).read_text("utf-8"), "utf-8")
+    assert kept_after_a_report() == ["a year of work", edited]
+
+
+def test_an_animation_replaces_only_its_own_file(succeeds):
+    Path("cat.gif").write_bytes(b"GIF89a, a cat")
+
+    for n_pms in (4, 5):
+        succeeds(
+            "watch", "vm", "--agent", "greedy", "--set", f"n_pms={n_pms}", "--set", "max_moves=1", "--out", "cat.gif"
+        )
+
+    assert [file.read_bytes() for file in Path().glob("cat.gif.*")] == [b"GIF89a, a cat"]
+    with Image.open("cat.gif") as image:
+        assert image.n_frames > 1
+
+
+@pytest.mark.usefixtures("cli")
+@pytest.mark.parametrize("out", [None, "out"])
+def test_two_commands_that_save_at_once_keep_both_results(runs, out, monkeypatch):
+    shutil.copytree(runs / "vm", "runs/vm")
+    folders = []
+
+    def evaluate(against):
+        folders.append(allocenv.evaluate("runs", against=against, limit=2, save=True, out=out).folder)
+
+    def draw_while_another_command_saves(*arguments):
+        monkeypatch.setattr(run, "draw_pictures", lambda *arguments: [])
+        evaluate("best_fit")
+        return []
+
+    monkeypatch.setattr(run, "draw_pictures", draw_while_another_command_saves)
+    evaluate("greedy")
+
+    assert [read_results(folder).methods[-1] for folder in folders] == ["best_fit", "greedy"]
+    assert not list(Path().rglob(".saving.lock"))
+
+
+def test_a_command_that_has_ended_between_two_problems_can_be_repeated(runs, tmp_path):
+    def evaluate(**options):
+        return allocenv.evaluate([runs / "budget", runs / "vm"], **QUICK | options, out=tmp_path)
+
+    evaluate()
+    shutil.rmtree(tmp_path / next(name for name in os.listdir(tmp_path) if name.startswith("vm")))
+    (first_file,) = tmp_path.glob("*/results.json")
+    content = first_file.read_bytes()
+
+    with pytest.raises(allocenv.UserError, match="would be lost"):
+        evaluate(against="naive")
+    evaluate()
+
+    assert len(list(tmp_path.glob("*/table.md"))) == 2
+    assert first_file.read_bytes() == content
+    with pytest.raises(allocenv.UserError, match="would be lost"):
+        evaluate()
 
 
 def test_the_finished_problems_are_shown_if_a_later_one_is_stopped(runs, monkeypatch, capsys):
@@ -208,7 +271,9 @@ def test_the_workers_have_tasks_of_the_next_problem_while_one_is_saved(runs, mon
 
     submitted_at_saving = []
     monkeypatch.setattr(workers.Workers, "submit", noting_problems)
-    monkeypatch.setattr(run, "save_results", lambda *arguments: submitted_at_saving.append(set(submitted)))
+    monkeypatch.setattr(
+        run, "save_results", lambda *arguments: submitted_at_saving.append(set(submitted)) or [tmp_path]
+    )
     allocenv.evaluate([runs / "budget", runs / "vm"], **QUICK, processes=2, out=tmp_path)
 
     assert submitted_at_saving[0] == {0, 1}
