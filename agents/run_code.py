@@ -8,6 +8,7 @@ to a clone. So an upgrade never decides about stored work.
 import re
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 from allocenv.agents.config.imports import import_paths
@@ -51,6 +52,9 @@ _CODE_KEY = re.compile(
 _VARIANTS_KEY = "agent_params.ppo_variants"
 _TRAINING_LOOP = "allocenv.agents.training.loop"
 
+#: This begins the hash of a script's part. Before 0.19, such a hash was taken of bytecode, and had no mark.
+_SYNTAX_MARK = "syntax-"
+
 _first_hashes: dict[Hashable, tuple[object, str]] = {}  # holding an object keeps its id from being reused
 
 
@@ -92,7 +96,20 @@ def environment_code(problem: str) -> Code:
 def changed_parts(recorded: Mapping[str, str], present: Mapping[str, str]) -> list[str]:
     """Return the names of the recorded parts that have been edited or have gone."""
     parts = recorded if is_same_version(recorded, present) else users_code(recorded)
-    return [name for name, code_hash in parts.items() if present.get(name) != code_hash]
+    unknown = _unknown_parts(recorded, present)
+    return [name for name, code_hash in parts.items() if present.get(name) != code_hash and name not in unknown]
+
+
+def warn_of_unknown_edits(folder: Path, recorded: Mapping[str, str], present: Mapping[str, str]) -> None:
+    """Warn if stored work goes on with a script that cannot be compared with the one that began it."""
+    if parts := ", ".join(_unknown_parts(recorded, present)):
+        warn_once(f"Warning: {folder} was stored before version 0.19, so an edit to {parts} cannot be noticed.")
+
+
+def _unknown_parts(recorded: Mapping[str, str], present: Mapping[str, str]) -> list[str]:
+    """Return the names of a script's parts whose two hashes cannot be compared, since one is that of bytecode."""
+    both = [name for name in recorded if name in present]
+    return [name for name in both if _is_of_syntax(recorded[name]) != _is_of_syntax(present[name])]
 
 
 def is_same_version(one: Mapping[str, str], other: Mapping[str, str]) -> bool:
@@ -117,6 +134,7 @@ def users_modules(code: Mapping[str, str]) -> dict[str, str]:
 
 def experiment_keys(recipes: Sequence[Hashable], codes: Sequence[Mapping[str, str]]) -> list[Hashable]:
     """Return a key for each run, which is equal for those with the same recipe and no edit of the code between them."""
+    codes = [_updated(code, codes) for code in codes]
     codes_by_recipe = defaultdict(list)
     for recipe, code in zip(recipes, codes, strict=True):
         codes_by_recipe[recipe].append(code)
@@ -130,6 +148,20 @@ def experiment_keys(recipes: Sequence[Hashable], codes: Sequence[Mapping[str, st
         (recipe, fingerprint(dict(code) if recipe in edited else users_code(code)))
         for recipe, code in zip(recipes, codes, strict=True)
     ]
+
+
+def _is_of_syntax(code_hash: str) -> bool:
+    return code_hash.startswith(_SYNTAX_MARK)
+
+
+def _updated(code: Mapping[str, str], codes: Sequence[Mapping[str, str]]) -> Code:
+    """Return a fingerprint with the others' hash in place of one of bytecode, if no two of the hashes show an edit."""
+    updated = dict(code)
+    for name in users_code(code):
+        hashes = sorted({other[name] for other in codes if name in other}, key=_is_of_syntax)
+        if list(map(_is_of_syntax, hashes)) == [False, True]:
+            updated[name] = hashes[-1]
+    return updated
 
 
 def _code_paths(entries: Mapping[str, Any], problem: str) -> Iterator[str]:
@@ -167,7 +199,7 @@ def _code_at(path: str) -> Code:
 
     code_hash = source_fingerprint(definition)
     if not has_source_file(module):  # the hash is then that of the running code itself
-        return {path: code_hash}
+        return {path: _SYNTAX_MARK + code_hash}
 
     if id(definition) not in _first_hashes and (edited := _edited_since_import(definition, module)):
         _first_hashes[id(definition)] = definition, "unknown"

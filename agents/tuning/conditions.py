@@ -11,7 +11,7 @@ from allocenv.agents.config.earlier_defaults import with_stored_defaults
 from allocenv.agents.config.overrides import apply_override, flatten_tables
 from allocenv.agents.data.training_data import DataHistory, RunData
 from allocenv.agents.files import formats
-from allocenv.agents.run_code import changed_parts, code_of, named_code
+from allocenv.agents.run_code import changed_parts, code_of, named_code, warn_of_unknown_edits
 from allocenv.agents.training.preflight import read_init
 from allocenv.agents.training.run_dir import CHANGEABLE_KEYS, first_difference
 from allocenv.agents.tuning.trial_configs import NEW_SEARCH_ADVICE
@@ -72,6 +72,7 @@ def validate_same_search(folder: Path, config: RunConfig) -> None:
     stored = {key: value for key, value in conditions.items() if key.startswith(_ARTICLE)}
     stored |= _as_json(_settings(_stored_config(folder, conditions, {})))
 
+    warn_of_unknown_edits(folder, _code_in(stored), _code_in(present))
     edited_parts = changed_parts(_code_in(stored), _code_in(present))
     name = first_difference(_without_code(present), _without_code(stored)) or (edited_parts and _CODE + edited_parts[0])
     if name:

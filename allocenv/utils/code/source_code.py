@@ -4,8 +4,10 @@ Python's own parser would take seconds for all of allocenv, and its trees differ
 """
 
 import re
+import tokenize
 from collections.abc import Iterator
 from functools import lru_cache
+from io import StringIO
 from typing import NamedTuple
 
 from allocenv.utils.hashing import checksum
@@ -21,6 +23,8 @@ _COMMENT_OR_STRING = re.compile(
     re.VERBOSE | re.DOTALL,
 )
 _STRING = "\0"  # stands for a string in the code, where this character cannot occur
+_HASH_SIGN = "\1"  # stands for a # that begins no comment
+_NESTED_QUOTE = re.compile(r"""\b(?:r?[ft]|[ft]r)(["'])(?:(?!\1).)*\{(?:(?!\1)[^}\n])*\1.*#""", re.IGNORECASE)
 _DOCSTRINGS = (_STRING, "r" + _STRING)
 
 _IMPORT = re.compile(r"(?:\bfrom\b\s*([\w.]+)\s+)?\bimport\b([^;]+)")
@@ -41,7 +45,9 @@ def scan(source: bytes) -> SourceCode:
     if _STRING.encode() in source:  # a compiled extension
         return SourceCode(checksum(source), (), ())
 
-    code, all_strings = _split_off_strings(source.decode("utf-8-sig", "surrogateescape").replace("\r\n", "\n"))
+    whole_text = source.decode("utf-8-sig", "surrogateescape").replace("\r\n", "\n")
+    code, all_strings = _split_off_strings(_with_only_true_comments(whole_text))
+    all_strings = [string.replace(_HASH_SIGN, "#") for string in all_strings]
     remaining_strings = iter(all_strings)
 
     lines = []
@@ -60,6 +66,22 @@ def scan(source: bytes) -> SourceCode:
 
     entry_points = [match[1] for match in map(_ENTRY_POINT.fullmatch, strings) if match]
     return SourceCode(checksum(_STRING.join(["\n".join(lines), *strings])), tuple(imports), tuple(entry_points))
+
+
+def _with_only_true_comments(source: str) -> str:
+    """Replace each # outside comments if one may stand in a string within an f-string, as in `f"{"#" * n}"`."""
+    if not any(_NESTED_QUOTE.search(line) for line in source.split("\n") if "#" in line and "{" in line):
+        return source
+
+    lines = source.replace("#", _HASH_SIGN).split("\n")
+    try:
+        for token in tokenize.generate_tokens(StringIO(source).readline):
+            if token.type == tokenize.COMMENT:
+                row, column = token.start
+                lines[row - 1] = lines[row - 1][:column]
+    except tokenize.TokenError, SyntaxError:
+        return source
+    return "\n".join(lines)
 
 
 def _split_off_strings(source: str) -> tuple[str, list[str]]:
