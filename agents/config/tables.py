@@ -2,9 +2,11 @@
 
 import dataclasses
 from collections.abc import Mapping
+from functools import cache
 from typing import Any
 
 from allocenv.agents.config.errors import ConfigError
+from allocenv.utils.code.type_hints import hints_of
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.validation import convert
 
@@ -33,7 +35,25 @@ def read_table[T](table: Mapping[str, Any], table_class: type[T], source: str, t
         ConfigError: a key is unknown, or a value has the wrong type or is out of range.
     """
     validate_keys(table, table_class, source, table_name)
-    return read_value(dict(table), table_class, source, table_name)
+    checked = read_value(dict(table), _reading_class(table_class), source, table_name)
+    result: T = checked.result
+    return result
+
+
+@cache
+def _reading_class(table_class: type[Any]) -> type[Any]:
+    """Return a dataclass with the same keys, which builds the table. msgspec would evaluate a user's annotations."""
+    hints = hints_of(table_class)
+    fields = [
+        (field.name, hints[field.name], dataclasses.field(default=field.default, default_factory=field.default_factory))
+        for field in dataclasses.fields(table_class)
+        if field.init
+    ]
+
+    def build(checked: Any) -> None:
+        checked.result = table_class(**vars(checked))
+
+    return dataclasses.make_dataclass(table_class.__name__, fields, namespace={"__post_init__": build}, kw_only=True)
 
 
 def read_value[T](value: object, value_type: type[T], source: str, dotted_key: str) -> T:

@@ -1,8 +1,9 @@
 """The words that stand for an option's value in the help, such as `--steps N`. Typer would show Python's types."""
 
-from inspect import signature
 from pathlib import Path
 from typing import Any, get_args
+
+from allocenv.utils.code.type_hints import signature_of
 
 BY_TYPE = {int: "N", float: "NUMBER", Path: "PATH"}
 BY_OPTION = {"--set": "KEY=VALUE", "--address": "HOST:PORT", "--against": "METHODS", "--reference": "METHOD"}
@@ -19,7 +20,7 @@ def set_placeholders(command: Any) -> None:
 
         flag = max(option.opts, key=len)
         by_type = {**BY_TYPE, str: flag.lstrip("-").upper()}
-        annotation = signature(command.callback).parameters[option.name].annotation
+        annotation = signature_of(command.callback).parameters[option.name].annotation
         option.metavar = BY_OPTION.get(flag) or by_type.get(_value_type(annotation))
 
 

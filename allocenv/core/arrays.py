@@ -3,13 +3,13 @@
 from collections.abc import Iterator
 from functools import cache
 from operator import gt
-from typing import Annotated, Any, NamedTuple, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, NamedTuple, get_args, get_origin
 
 import numpy as np
 from numpy.typing import ArrayLike, DTypeLike
 
 from allocenv.core.types import Array, State
-from allocenv.utils.code.type_hints import alternatives
+from allocenv.utils.code.type_hints import alternatives, annotations_of, hints_of
 from allocenv.utils.errors import UserError
 
 MAX_INDEX = 2**31 - 1
@@ -43,7 +43,7 @@ def allocate_arrays[Record](record_class: type[Record], /, **sizes: int) -> Reco
     array_fields = _array_fields(record_class)  # type: ignore[arg-type]
     lengths = {axis: length(axis) for axis in {axis for field in array_fields for axis in field.axes}}
 
-    values: dict[str, Array | None] = dict.fromkeys(record_class.__annotations__)
+    values: dict[str, Array | None] = dict.fromkeys(annotations_of(record_class))
     for field in array_fields:
         values[field.name] = np.zeros([lengths[axis] for axis in field.axes], field.dtype)
     return record_class(**values)
@@ -52,11 +52,15 @@ def allocate_arrays[Record](record_class: type[Record], /, **sizes: int) -> Reco
 @cache
 def _array_fields(record_class: type) -> list[_ArrayField]:
     array_fields = []
-    for name, hint in get_type_hints(record_class, include_extras=True).items():
+    for name, hint in hints_of(record_class).items():
         if get_origin(hint) is not Annotated:
             continue
 
         array_type, axes, *explicit_dtype = get_args(hint)
+        if array_type is Any and not explicit_dtype:
+            advice = "Import it outside `TYPE_CHECKING`, since the array's dtype is read from it"
+            raise UserError(f"{record_class.__name__}.{name}: its type is not imported. {advice}.")
+
         dtype = explicit_dtype[0] if explicit_dtype else _scalar_type(array_type)
         array_fields.append(_ArrayField(name, axes.split(), np.float64 if dtype is Any else dtype))
     return array_fields

@@ -1,10 +1,10 @@
 """The problems that can plan, and the function that does it for each. Importing this module loads none of them."""
 
-import inspect
 from collections.abc import Callable, Collection
 from pkgutil import resolve_name
 from typing import Any
 
+from allocenv.utils.code.type_hints import signature_of
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import UserError
 
@@ -53,7 +53,7 @@ def find_planner(problem: str, option_names: Collection[str]) -> Callable[..., A
     validate_can_plan(problem)
     planner: Callable[..., Any] = resolve_name(PLANNERS[problem])
 
-    parameters = inspect.signature(planner).parameters
+    parameters = signature_of(planner).parameters
     options = {name: option for name, option in parameters.items() if option.kind is option.KEYWORD_ONLY}
     for name in option_names:
         if name not in options:

@@ -5,11 +5,11 @@ A record is a dataclass or a named tuple. It becomes an object with its fields, 
 
 from collections.abc import Mapping
 from dataclasses import fields, is_dataclass
-from typing import Any, get_args, get_type_hints
+from typing import Any, get_args
 
 import numpy as np
 
-from allocenv.utils.code.type_hints import alternatives
+from allocenv.utils.code.type_hints import alternatives, hints_of
 
 TYPE = "$type"
 
@@ -59,7 +59,7 @@ def record_classes(annotation: Any) -> dict[str, type]:
             pending += get_args(current)
             if _field_names(current) and current.__name__ not in classes:
                 classes[current.__name__] = current
-                pending += get_type_hints(current).values()
+                pending += hints_of(current).values()
     return classes
 
 
