@@ -26,9 +26,7 @@ jobs:
           make kubernetes server trl CONSTRAINTS=
           .venv/bin/pip install libcachesim pyyaml torchrl
       - run: .venv/bin/allocenv data get
-      - run: make test-all ARGS="--fail-on-skip --ignore $VERL_TESTS"
-        env:
-          VERL_TESTS: tests/tools/budget/trainers/test_verl.py
+      - run: make test-all ARGS=--fail-on-skip
       - run: .ci/fallback vm
       - name: Fail if users get a numba that our dispatcher was not tested with
         if: ${{ !cancelled() }}
@@ -59,18 +57,3 @@ jobs:
       - if: matrix.stages == 'windows'
         run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends wine wine64 binutils
       - run: bash .ci/full ${{ matrix.stages }}
-
-  # verl pins many packages, so it has an environment of its own. It cannot yet be installed on our Python.
-  verl:
-    continue-on-error: true
-    runs-on: ubuntu-latest
-    timeout-minutes: 60
-    env:
-      PIP_EXTRA_INDEX_URL: https://download.pytorch.org/whl/cpu
-    steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
-        with:
-          python-version-file: .python-version
-      - run: pip install -e '.[dev]' 'verl>=0.9.1'
-      - run: pytest --fail-on-skip tests/tools/budget/trainers/test_verl.py

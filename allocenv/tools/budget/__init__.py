@@ -1,1 +1,1 @@
-"""Tools for rollout budgets: `Allocator`, its adapters for TRL and verl, and a plan from a log."""
+"""Tools for rollout budgets: `Allocator`, its adapters for TRL, and a plan from a log."""
