@@ -33,8 +33,15 @@ stage() {
     shift
 
     echo "=== $name"
+    touch "$logs/$name.running"
     # In a subshell, since this shell would also count the background jobs that end meanwhile.
-    (time TIMES=$records/$name.csv "$@" 2>&1) 2>"$logs/$name.time" || { status=$? verdict=FAILED; }
+    (time TIMES=$records/$name.csv "$@" 2>&1) 2>"$logs/$name.time" || status=$?
+    if [ "$status" -gt 128 ]; then
+        verdict=STOPPED
+    elif [ "$status" -ne 0 ]; then
+        verdict=FAILED
+    fi
+    rm "$logs/$name.running"
 
     read -r wall user system < <(tail -n 1 "$logs/$name.time")
     printf '=== %-12s %5d s  %5d CPU s  %s\n' "$name" "$wall" $((user + system)) "$verdict" | tee -a "$stage_times"
@@ -72,6 +79,9 @@ finish() {
     done
     wait
 
+    for mark in "$logs"/*.running; do
+        [ ! -e "$mark" ] || printf '=== %-33s  STOPPED\n' "$(basename "$mark" .running)" >>"$stage_times"
+    done
     printf '=== %-12s %5d s\n' total "$SECONDS" >>"$stage_times"
     echo
     cat "$stage_times"

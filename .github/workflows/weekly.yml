@@ -57,3 +57,20 @@ jobs:
       - if: matrix.stages == 'windows'
         run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends wine wine64 binutils
       - run: bash .ci/full ${{ matrix.stages }}
+
+  # Move to this Python once OR-Tools, Ray and ONNX Runtime have releases for it. Until then, pip takes a candidate.
+  next-python:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    env:
+      OMP_NUM_THREADS: "1"
+      PIP_EXTRA_INDEX_URL: https://download.pytorch.org/whl/cpu
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.15"
+      - run: pip install -e . pytest pytest-timeout pytest-xdist hypothesis
+      - run: allocenv train vm --set n_pms=10 --set max_moves=4 --steps 1024 --out out/runs
+      - run: allocenv evaluate out/runs --limit 4
+      - run: pytest -q -m "not slow and not data" tests/utils/code tests/problems/vm/solvers/exact
