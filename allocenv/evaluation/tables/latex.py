@@ -23,15 +23,13 @@ from allocenv.evaluation.tables.sentences import (
     setting_sentences,
     table_title,
 )
-from allocenv.utils.display.escaping import latex_text
+from allocenv.utils.display.escaping import latex_text, unknown_to_pdflatex
 from allocenv.utils.errors import printable
 
 NOTE_WIDTH = 80  # characters; a longer line would widen a table of LaTeX
 BETWEEN_TABLES = "\n\\medskip\n"
 GRID_WIDTH = 92  # characters that fit the text of a page
 SCRIPT_SIZE = 0.75  # the width of the differences' small type, relative to the usual one
-
-_LATEX_SYMBOLS = str.maketrans({"±": r"$\pm$", "↑": r"$\uparrow$", "↓": r"$\downarrow$"})
 
 
 def latex_table(results: ResultData, reference: str | None = None) -> str:
@@ -42,7 +40,7 @@ def latex_table(results: ResultData, reference: str | None = None) -> str:
         [_row(summary, results, reference) for summary in shown_summaries(results, reference)]
     )
     alignments = "".join("l" if cell.number is None or cell.header == "score" else "r" for cell in rows[0])
-    lines = [_line(_words(cell.header) for cell in rows[0]), r"\midrule"]
+    lines = [_line(latex_text(cell.header) for cell in rows[0]), r"\midrule"]
     lines += [_line(map(_cell_text, row)) for row in rows]
     return _tabular(table_title(results), alignments, lines, _notes(results, reference))
 
@@ -58,12 +56,12 @@ def _grid_part(grid: Grid, notes: Sequence[str]) -> str:
     lines: list[str] = []
     for heading, rows in grid.blocks.items():
         lines += [r"\midrule"] if lines else []
-        lines += [_line(map(_words, [heading or METHOD, *grid.headers])), r"\midrule"]
+        lines += [_line(map(latex_text, [heading or METHOD, *grid.headers])), r"\midrule"]
 
         for method, entries in rows.items():
-            lines.append(_line([_words(method), *(_number(entry.value) for entry in entries)]))
+            lines.append(_line([latex_text(method), *(_number(entry.value) for entry in entries)]))
             if any(entry.difference.text for entry in entries):
-                differences = (rf"{{\scriptsize {_words(entry.difference.text)}}}" for entry in entries)
+                differences = (rf"{{\scriptsize {latex_text(entry.difference.text)}}}" for entry in entries)
                 lines[-1] += "[-0.6ex]"
                 lines.append(_line(["", *differences]))
     return _tabular(grid.title, "l" + "r" * len(grid.headers), lines, notes)
@@ -99,14 +97,13 @@ def _earlier_checkpoints(results: ResultData) -> list[str]:
 
 def _cell_text(cell: Cell) -> str:
     is_text = cell.number is None or cell.header.startswith("vs. ")
-    return _words(cell.full_text) if is_text else _number(cell.full_text)
+    return latex_text(cell.full_text) if is_text else _number(cell.full_text)
 
 
 def _tabular(title: str, alignments: str, lines: Sequence[str], notes: Sequence[str]) -> str:
     """Return a `tabular` of booktabs with these lines of LaTeX. The title becomes a comment."""
-    note_lines = map(_words, textwrap.wrap(" ".join(notes), NOTE_WIDTH, break_on_hyphens=False))
+    note_lines = map(latex_text, textwrap.wrap(" ".join(notes), NOTE_WIDTH, break_on_hyphens=False))
     all_lines = [
-        f"% {printable(title)}",
         rf"\begin{{tabular}}{{{alignments}}}",
         r"\toprule",
         *lines,
@@ -114,7 +111,10 @@ def _tabular(title: str, alignments: str, lines: Sequence[str], notes: Sequence[
         *(rf"\multicolumn{{{len(alignments)}}}{{l}}{{\footnotesize {text}}} \\" for text in note_lines),
         r"\end{tabular}",
     ]
-    return "\n".join(all_lines) + "\n"
+    comments = [f"% {printable(title)}"]
+    if unknown := unknown_to_pdflatex("".join(all_lines)):
+        comments.append(f"% Compile with LuaLaTeX, the package fontspec, and a font that has these: {unknown}")
+    return "\n".join([*comments, *all_lines]) + "\n"
 
 
 def _line(cells: Iterable[str]) -> str:
@@ -122,13 +122,8 @@ def _line(cells: Iterable[str]) -> str:
     return " & ".join(cells) + r" \\"
 
 
-def _words(text: str) -> str:
-    """Return a text as LaTeX, with the signs that our tables use."""
-    return latex_text(text).translate(_LATEX_SYMBOLS)
-
-
 def _number(text: str) -> str:
     """Return a number and its margin as mathematics, for a true minus sign. A cell without digits stays a text."""
     if not any(map(str.isdigit, text)):
-        return _words(text)
+        return latex_text(text)
     return "$" + text.replace("±", r"\pm").replace("%", r"\%").replace(",", "{,}") + "$"

@@ -6,6 +6,7 @@ Names of machines, tasks, prompts and agents come from other people's files, and
 import csv
 import io
 import re
+import unicodedata
 from collections.abc import Iterable
 
 from allocenv.utils.errors import printable
@@ -15,6 +16,12 @@ _NUMBER = re.compile(r"[+-]?(\d+([.,]\d*)?|[.,]\d+)([eE][+-]?\d+)?")
 
 # An underscore inside a word, as in most of our names, means nothing in Markdown. Neither do `p < 1` and `[0, 1]`.
 _MARKDOWN_SYNTAX = re.compile(r"[\\`*|&$~]|<(?! )|(?<=\])\(|(?<![^\W_])_|_(?![^\W_])")
+_MATH_SIGNS = "αβγδεϵζηθϑικλμνξπρσςτυφϕχψωΓΔΘΛΞΠΣΥΦΨΩ±↑↓←→≤≥≠≈∞ℓ∑∇"
+_MATH_NAMES = (
+    "alpha beta gamma delta varepsilon epsilon zeta eta theta vartheta iota kappa lambda mu nu xi pi rho sigma "
+    "varsigma tau upsilon varphi phi chi psi omega Gamma Delta Theta Lambda Xi Pi Sigma Upsilon Phi Psi Omega "
+    "pm uparrow downarrow leftarrow rightarrow leq geq neq approx infty ell sum nabla"
+)
 _LATEX_COMMANDS = {
     **{character: f"\\{character}" for character in "%&_#${}"},
     "\\": r"\textbackslash{}",
@@ -23,7 +30,15 @@ _LATEX_COMMANDS = {
     "<": r"\textless{}",
     ">": r"\textgreater{}",
     "|": r"\textbar{}",
+    # pdfLaTeX has these only as mathematics.
+    **{sign: rf"$\{name}$" for sign, name in zip(_MATH_SIGNS, _MATH_NAMES.split(), strict=True)},
+    **dict(zip("ΑΒΕΖΗΙΚΜΝΟΡΤΧο", "ABEZHIKMNOPTXo", strict=True)),
+    **{sign: f"${{}}_{plain}$" for sign, plain in zip("₀₁₂₃₄₅₆₇₈₉₊₋", "0123456789+-", strict=True)},
+    **{sign: f"${{}}^{plain}$" for sign, plain in zip("⁰¹²³⁴⁵⁶⁷⁸⁹⁺⁻", "0123456789+-", strict=True)},
+    "\N{MINUS SIGN}": "$-$",
 }
+_KNOWN_TO_PDFLATEX = frozenset("µßæÆøØœŒłŁı°§£€–—‘’“”…†‡·×÷©®½¼¾")
+_ACCENTS = frozenset("\u0300\u0301\u0302\u0303\u0304\u0306\u0307\u0308\u030a\u030b\u030c\u0327")
 
 
 def spreadsheet_csv(rows: Iterable[Iterable[object]], separator: str = ",") -> str:
@@ -66,8 +81,20 @@ def markdown_code(text: str) -> str:
 
 def latex_text(name: str) -> str:
     """Return a name for a table cell of LaTeX."""
-    text = "".join(_LATEX_COMMANDS.get(character, character) for character in printable(name))
+    characters = unicodedata.normalize("NFC", printable(name))
+    text = "".join(_LATEX_COMMANDS.get(character, character) for character in characters)
     return "{}" + text if text.startswith(("[", "*")) else text  # the `\\` of the previous row would take these
+
+
+def unknown_to_pdflatex(latex: str) -> str:
+    """Return the characters in LaTeX code that pdfLaTeX cannot set without a further package, once each."""
+
+    def is_known(character: str) -> bool:
+        letter, *accents = unicodedata.normalize("NFD", character)
+        is_latin = character < "\u0180" and letter.isascii() and _ACCENTS.issuperset(accents)
+        return is_latin or character in _KNOWN_TO_PDFLATEX
+
+    return "".join(character for character in dict.fromkeys(latex) if not is_known(character))
 
 
 def _spreadsheet_cell(value: object) -> object:
