@@ -12,7 +12,13 @@ OWN_CGROUPS = Path("/proc/self/cgroup")
 CGROUP_ROOT = Path("/sys/fs/cgroup")
 
 #: The files with a group's limit, and with what all its processes use, in versions 2 and 1.
-MEMORY_FILES = {"memory.max": "memory.current", "memory.limit_in_bytes": "memory.usage_in_bytes"}
+MEMORY_FILES = {
+    "memory.max": "memory.current",
+    "memory.high": "memory.current",  # above it, the group is slowed to a crawl
+    "memory.limit_in_bytes": "memory.usage_in_bytes",
+}
+#: The files with a group's quota and its period, in versions 2 and 1.
+QUOTA_FILES = (["cpu.max"], ["cpu.cfs_quota_us", "cpu.cfs_period_us"])
 
 
 def usable_cores() -> int:
@@ -23,9 +29,11 @@ def usable_cores() -> int:
 
     # loky reads only the quota of the root group, and systemd sets one further down.
     for folder in _cgroups("cpu"):
-        with suppress(OSError, ValueError):  # `max` stands for no quota
-            quota, period = map(int, (folder / "cpu.max").read_bytes().split())
-            n_cores = min(n_cores, math.ceil(quota / period))
+        for files in QUOTA_FILES:
+            with suppress(OSError, ValueError):  # `max` stands for no quota, as does -1
+                quota, period = (int(word) for file in files for word in (folder / file).read_bytes().split())
+                if quota > 0:
+                    n_cores = min(n_cores, math.ceil(quota / period))
 
     # Some sites do not bind a job to its cores, and then only this variable tells it its share.
     grant = os.environ.get("SLURM_CPUS_PER_TASK", "")

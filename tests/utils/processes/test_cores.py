@@ -12,6 +12,7 @@ from allocenv.utils.processes import cores
     [
         ("0::/", {"memory.max": "max"}, False),
         ("0::/", {"memory.max": "1000"}, True),
+        ("0::/", {"memory.max": "max", "memory.high": "1000"}, True),
         ("0::/job/step", {"job/memory.max": "1000", "job/step/memory.max": "max"}, True),
         ("4:memory:/docker/1f", {"memory/memory.limit_in_bytes": "1000"}, True),
     ],
@@ -59,3 +60,16 @@ def test_a_quota_below_the_root_group_limits_the_cores(tmp_path, monkeypatch):
         write_atomically(tmp_path / name, content)
 
     assert cores.usable_cores() == 3
+
+
+@pytest.mark.parametrize(("quota", "n_cores"), [("200000", 2), ("-1", 8)])
+def test_a_nested_quota_of_version_1_counts(quota, n_cores, tmp_path, monkeypatch):
+    monkeypatch.setattr("loky.cpu_count", lambda: 8)
+    monkeypatch.delenv("SLURM_CPUS_PER_TASK", raising=False)
+    monkeypatch.setattr(cores, "OWN_CGROUPS", tmp_path / "own")
+    monkeypatch.setattr(cores, "CGROUP_ROOT", tmp_path)
+    write_atomically(tmp_path / "own", "3:cpu,cpuacct:/job/step")
+    write_atomically(tmp_path / "cpu,cpuacct/job/cpu.cfs_quota_us", quota)
+    write_atomically(tmp_path / "cpu,cpuacct/job/cpu.cfs_period_us", "100000")
+
+    assert cores.usable_cores() == n_cores
