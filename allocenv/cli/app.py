@@ -139,6 +139,12 @@ def _describe(error: Exception) -> str:
     return str(error)
 
 
+def _skip_last_collection() -> None:
+    """Freeze the collector, unless a library that is built with nanobind, such as Triton, would then report leaks."""
+    if not any(metaclass.__module__ == "nanobind" for metaclass in type.__subclasses__(type)):
+        gc.freeze()
+
+
 def main() -> None:
     """Run the command line. Bad input and failed writes are reported in one line; a bug keeps its traceback."""
     # Windows encodes redirected output in a code page, which lacks the letters of most languages.
@@ -147,7 +153,7 @@ def main() -> None:
 
     # Python would search all the objects of torch and numba for garbage, again and again and at its exit, for seconds.
     gc.set_threshold(100_000)
-    atexit.register(gc.freeze)
+    atexit.register(_skip_last_collection)
 
     try:
         app(prog_name="allocenv")

@@ -188,3 +188,12 @@ def test_a_saved_evaluation_is_kept_without_its_table(succeeds, fails):
     Path("scores/table.md").unlink()
 
     assert "earlier evaluation" in fails(*words.split())
+
+
+@pytest.mark.slow
+def test_no_library_reports_leaks_at_the_exit():
+    """Torch's optimisers import Triton where it is installed."""
+    code = "import torch; torch.optim.Adam([torch.zeros(1)]); from allocenv.cli.app import main; main()"
+    result = subprocess.run([sys.executable, "-c", code, "--help"], capture_output=True, text=True, check=True)
+
+    assert result.stderr == ""
