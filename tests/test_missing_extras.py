@@ -1,5 +1,7 @@
 """A command that needs an optional package says in one line how to install it."""
 
+import subprocess
+import sys
 from importlib.util import find_spec
 
 import pytest
@@ -43,3 +45,24 @@ def test_the_ray_engine_needs_ray(fails, hide_package, command):
     message = fails(*command.split(), "--engine", "ray")
 
     assert '`ray` needs the package ray. In a clone of allocenv: pip install ".[ray]"' in message
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("command", "need"),
+    [
+        ("list", ""),
+        ("train vm", "Training"),
+        ("plan storage --input a.zst", "a.zst"),
+        ("plan vm --input a.zst", "a.zst"),
+    ],
+)
+def test_a_python_without_zstd_refuses_only_what_needs_it(command, need, tmp_path):
+    (tmp_path / "a.zst").write_bytes(b"\x28\xb5\x2f\xfd")
+    code = "import sys; sys.modules['_zstd'] = None; from allocenv.cli.app import main; main()"
+    result = subprocess.run(
+        [sys.executable, "-c", code, *command.split()], cwd=tmp_path, capture_output=True, text=True
+    )
+
+    assert result.returncode == (2 if need else 0), result.stderr
+    assert (f"{need} needs compression.zstd" in result.stderr) == bool(need)

@@ -11,7 +11,6 @@ import os
 import re
 import secrets
 from collections.abc import Iterable, Iterator, Mapping
-from compression import zstd
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -25,6 +24,7 @@ from allocenv.agents.files.serialization import decode, encode, safetensors_part
 from allocenv.agents.files.weights import Weights
 from allocenv.core import Array, Sizes
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.compressed import is_decompression_error, require_zstd
 from allocenv.utils.files.io import append, rename, writing
 from allocenv.utils.files.ownership import own_entries, remove_if_empty, set_aside
 from allocenv.utils.hashing import checksum
@@ -127,7 +127,7 @@ def _write_files(folder: Path, header: CheckpointHeader, tree: dict[str, Any], a
     folder.mkdir(parents=True)
     append(folder / ARRAYS_FILE, save(weights))
     if other_arrays:
-        compressor = zstd.ZstdCompressor(COMPRESSION_LEVEL)
+        compressor = require_zstd("Training").ZstdCompressor(COMPRESSION_LEVEL)
         compressed = b"".join(map(compressor.compress, safetensors_parts(other_arrays)))
         append(folder / RESUME_FILE, compressed + compressor.flush())
 
@@ -184,9 +184,12 @@ def _read_arrays(file: Path, expected_checksum: str) -> dict[str, Array]:
         expected = f"{expected_checksum}: the file is truncated or damaged"
         raise CheckpointError(str(file), "checksum", actual_checksum, expected)
 
+    is_compressed = file.name == RESUME_FILE
     try:
-        arrays: dict[str, Array] = load(zstd.decompress(content) if file.name == RESUME_FILE else content)
-    except (SafetensorError, zstd.ZstdError) as error:
+        arrays: dict[str, Array] = load(require_zstd("Training").decompress(content) if is_compressed else content)
+    except Exception as error:
+        if not (isinstance(error, SafetensorError) or is_decompression_error(error)):
+            raise
         raise CheckpointError(str(file), "the file", str(error), "a complete safetensors file") from None
     return arrays
 

@@ -3,12 +3,14 @@
 import gzip
 import os
 import pickle
+import shutil
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
 from allocenv.utils.errors import InputError
+from allocenv.utils.files.compressed import compress
 from allocenv.utils.files.io import FileVersion, read_text, write_atomically
 
 
@@ -127,3 +129,17 @@ def test_the_version_of_a_folder_changes_with_a_file_in_it(tmp_path):
 
     (tmp_path / "hosts.csv").write_text("another")
     assert FileVersion.of(tmp_path) != version
+
+
+@pytest.mark.parametrize("kind", ["tar", "gztar", "zstdtar", "zip"])
+def test_an_archive_has_to_be_unpacked(kind, tmp_path):
+    write_atomically(tmp_path / "cluster" / "pms.csv", "id,cpu\n")
+
+    with pytest.raises(InputError, match="Unpack it"):
+        read_text(shutil.make_archive(tmp_path / "bundle", kind, tmp_path / "cluster"))
+
+
+def test_zstd_may_begin_with_a_skippable_frame(tmp_path):
+    write_atomically(tmp_path / "a", b"\x50\x2a\x4d\x18\x01\0\0\0x" + compress("a.zst", b"text"))
+
+    assert read_text(tmp_path / "a") == "text"

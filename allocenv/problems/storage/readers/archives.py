@@ -11,16 +11,12 @@ from io import BufferedReader
 from pathlib import PurePath
 from typing import IO, cast
 
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.files.compressed import is_decompression_error, open_decompressed
 from allocenv.utils.files.folders import COMPANION_NAME
-from allocenv.utils.files.io import unreadable
+from allocenv.utils.files.io import TAR_MAGIC_POSITION, TAR_MAGICS, ZIP_MAGIC, unreadable
 
 READ_BYTES = 1 << 16
-
-ZIP_MAGIC = b"PK\x03\x04"
-TAR_MAGICS = (b"ustar\x00", b"ustar  \x00")  # POSIX and GNU
-TAR_MAGIC_POSITION = 257
 
 
 @contextmanager
@@ -92,7 +88,7 @@ def _as_input_errors(path: str) -> Iterator[None]:
     """Turn read and decompression errors into an InputError that names the file."""
     try:
         yield
-    except InputError:
+    except UserError:
         raise
     except Exception as error:
         if is_decompression_error(error) or isinstance(error, tarfile.TarError | zipfile.BadZipFile):
