@@ -66,9 +66,12 @@ def _with_one_reading(table: Table, name: str, is_whole: bool) -> Column:
 
 
 def _decimal_mark(table: Table) -> str:
-    """Return the decimal mark that numbers such as 7,5 show, or else the one that goes with the separator."""
+    """Return the decimal mark that numbers such as 7,5 show, or else the one that goes with the separator.
+
+    It is empty between tabs or bars, which every locale uses.
+    """
     for mark, pattern in ((",", _DECIMAL_COMMA), (".", _DECIMAL_POINT)):
         for column in table.columns.values():
             if not all(map(_THOUSANDS_OR_DECIMALS.fullmatch, filter(pattern.fullmatch, column.values))):
                 return mark
-    return "," if table.separator == ";" else "."
+    return {";": ",", ",": "."}.get(table.separator, "")

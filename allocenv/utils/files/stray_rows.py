@@ -13,16 +13,26 @@ from numpy.typing import NDArray
 
 from allocenv.utils.errors import InputError
 from allocenv.utils.files.columns import Column, Table, to_number
-from allocenv.utils.files.headers import Header, n_filled
+from allocenv.utils.files.headers import Header, is_among, n_filled
 from allocenv.utils.files.numbers import plain_number
 
 TYPICAL_ROWS = 20  # so many rows at the top show which columns hold numbers
+MAX_NAME_WORDS = 3  # a longer text is a title, unless the data has such texts too
 MIN_ADDENDS = 3  # a number is often the sum of two others by chance, as 60 minutes are of 30 and 30
 SUM_TOLERANCE = 1e-3  # a spreadsheet saves its numbers as it shows them, which is rounded
 MEAN_TOLERANCE = 0.05  # a mean is often shown as a whole number
 
+_NO_VALUE = ("n/a", "na", "nan", "all")
+_is_id = is_among(["id", "name"])
+
 _CLOCK_TIME = re.compile(r"(\d+):(\d\d)(:\d\d)?")
 _SAYS_TOTAL = re.compile(r"tota|\bsum|\bsomme\b|gesamt|ergebnis|razem|итого|[計计계]", re.IGNORECASE)
+_TOTAL_LABEL = re.compile(
+    r"^(?:(?:grand|cluster|overall|sub)[ -]?)?"
+    r"(?:total(?:s|e|t|es)?|totaal|(?-i:Sum|SUM)|summe|gesamt(?:summe|ergebnis)?|итого|[合総总總][計计]|합계)"
+    r"(?: (?:capacity|g[eé]n[eé]ral|geral|complessivo|\d+ \w+))?(?: ?\(.*\))? ?:?$",
+    re.IGNORECASE | re.MULTILINE,
+)
 _SAYS_AVERAGE = re.compile(r"(averages?|avg\.?|mean|mittelwert|durchschnitt|moyenne) ?:?", re.IGNORECASE)
 
 
@@ -54,6 +64,8 @@ def validate_title(table: Table, header: Header) -> None:
                 n_cells >= fewest_cells or (n_cells > 1 and len(cells) >= len(columns))
             )
 
+            is_filled_alike |= n_cells == 1 and not is_comment and _may_be_lone_name(cells, header, columns)
+
         if is_filled_alike and _fits_columns(cells, holds_numbers):
             expected = (
                 f"no data above the header, which is on line {header.line}. Move this row below it. "
@@ -75,8 +87,27 @@ def validate_no_footer(table: Table, data_rows: NDArray[np.int64]) -> None:
             raise InputError(table.source, f"line {table.lines[row]}", found, expected)
 
 
+def validate_no_total_label(table: Table, header: Header) -> None:
+    """Raise InputError for a row that is called Total, and has no other words. Its sums may be out of date.
+
+    A customer of that name passes, since the row has an id before it, and so does a person with abilities.
+    """
+    last = len(table) - 1
+    for position, (name, column) in enumerate(zip(header.names, table.columns.values(), strict=True)):
+        labels = set(_TOTAL_LABEL.findall("\n".join(column.values)))
+        for row in np.flatnonzero(column.convert(labels.__contains__, np.bool_)).tolist() if labels else ():
+            cells = _cells(table, row)
+            label = cells.pop(position)
+            comes_first = not any(cell and title for cell, title in zip(cells, header.names[:position], strict=False))
+            has_words = any(cell[:1].isalpha() and cell.casefold() not in _NO_VALUE for cell in cells)
+
+            if (comes_first or _is_id(name)) and not has_words and last > 0 and (row == last or not label.islower()):
+                expected = "data, and no row of totals. Remove it, or rename it if it is data"
+                raise InputError(table.source, f"line {table.lines[row]}", label, expected)
+
+
 def validate_no_totals(table: Table) -> None:
-    """Raise InputError for a row that holds the sums of the others. No label makes a row of totals without them.
+    """Raise InputError for a row that holds the sums of the others, whatever it is called.
 
     In the first or last row, the sums are enough. Elsewhere, or in a table so small that they may be chance, the row
     must also call itself a total. So a machine that is as large as the others together can stand among them.
@@ -158,6 +189,24 @@ def _fits_columns(cells: Sequence[str], holds_numbers: Sequence[bool]) -> bool:
     """Return whether a row lies within the table, and has a number in a column of numbers if it fills any."""
     in_number_columns = [cell for cell, is_numeric in zip(cells, holds_numbers, strict=False) if cell and is_numeric]
     return not any(cells[len(holds_numbers) :]) and (not in_number_columns or any(map(_is_number, in_number_columns)))
+
+
+def _may_be_lone_name(cells: Sequence[str], header: Header, columns: Sequence[Column]) -> bool:
+    """Return whether a row with one cell may be data, such as a person without abilities.
+
+    It may if the table needs no number in a row, or if the first column is sorted together with it and the header.
+    """
+    names = [columns[0][row] for row in range(min(len(columns[0].codes), TYPICAL_ROWS))]
+    n_words, most_words = len(cells[0].split()), max(len(name.split()) for name in names)
+    if n_words == 0 or _holds_numbers(columns[0]):
+        return False
+
+    needs_number = any(_holds_numbers(column) and column.is_filled().all() for column in columns)
+    if len(cells) >= len(columns) and not needs_number:
+        return n_words <= max(most_words, MAX_NAME_WORDS)
+
+    keys = [name.casefold() for name in (cells[0], header.names[0], *names)]
+    return n_words <= most_words and sorted(keys) in (keys, keys[::-1])
 
 
 def _holds_numbers(column: Column) -> bool:

@@ -20,7 +20,13 @@ from allocenv.utils.errors import InputError, UserError, one_line
 from allocenv.utils.files.columns import Column, ColumnBuilder, Table
 from allocenv.utils.files.headers import Header, find_header, is_among, match_names, plain_name
 from allocenv.utils.files.io import not_unicode, open_text, read_content
-from allocenv.utils.files.stray_rows import validate_no_average, validate_no_footer, validate_no_totals, validate_title
+from allocenv.utils.files.stray_rows import (
+    validate_no_average,
+    validate_no_footer,
+    validate_no_total_label,
+    validate_no_totals,
+    validate_title,
+)
 from allocenv.utils.limits import FILE_BYTES, TABLE_ROWS, validate_size
 
 HEAD_CHARACTERS = 1 << 16  # the header begins within these
@@ -74,6 +80,7 @@ def read_table(
     validate_title(table, header)
     validate_no_totals(table)
     validate_no_average(table)
+    validate_no_total_label(table, header)
     if header.title:
         warn_once(f"{one_line(source)}: the header is on line {header.line}; what is above it is skipped.")
     return _with_names(table, header.names, fields, ignores_others)

@@ -146,7 +146,7 @@ def test_a_last_row_of_averages_is_refused(rows):
         "a,16,64\nb,16,64\nlarge,32,128",
         "a,16,64\nb,16,64\nlarge,48,192\nc,16,64",
         "Imran,,gas\nPaulo,,gas\nSuma,,roofing",
-        "a,1,1\nb,2,2\nTotal,45,4",
+        "a,1,1\nb,2,2\nTotal Energies,45,4",
         "sum,3,8\nproduct,5,8\naverage,7,8",
         "a,1,x\nSuma,2,y\nc,1,z",
         "a,0,0\nb,0,0\nc,0,0\nd,0,0",
@@ -179,3 +179,47 @@ def test_json_values_keep_their_types_and_records_their_lines(tmp_path):
 
     assert repr(ids.column("id").tolist()) == "[1, True, 1.0, [1], '1']"
     assert (ids.lines.tolist(), lengths.lines.tolist()) == ([1, 3, 4, 5, 6], [2])
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "id,km,place\na,10,1\nb,20,3\nc,5,1\nTotal,30,4",
+        "id,km,place\na,10,1\nTOTAL:,7,-",
+        "id,km,place\na,10,x\nb,20,y\nGrand total,,",
+        "id,km,place\na,10,1\nb,20,3\nSubtotal (2),31,4\nc,5,1",
+        "km,id\n10,a\n20,b\n35,Summe",
+        ",id,km\n0,a,10\n1,b,20\n2,Total,35 km",
+    ],
+)
+def test_a_row_called_total_is_refused_whatever_its_numbers(text):
+    with pytest.raises(InputError, match="no row of totals"):
+        read(text)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "id,km,place\na,10,north\nTotal,7,south",
+        "id,place,km\n1,Bakery,10\n2,Total,7",
+        "id,km\na,10\ntotal,7\nb,4",
+        "id,km\na,10\ntotal-01,7",
+    ],
+)
+def test_data_with_such_a_name_is_read(text):
+    assert len(read(text)) == text.count("\n")
+
+
+@pytest.mark.parametrize(
+    "text", ["Ana Berg,\nid,place\nTom,north\nPaulo,south", "Ana,\nid,km\nPaulo,1\nTom,2", "Ana\nid,place\nPaulo,north"]
+)
+def test_a_name_without_other_cells_above_the_header_is_refused(text):
+    with pytest.raises(InputError, match="no data above the header"):
+        read(text)
+
+
+@pytest.mark.parametrize("separator", "\t|")
+def test_no_decimal_mark_goes_with_tabs_or_bars(separator):
+    with pytest.raises(InputError, match=r"write 1024 or 1\.0240"):
+        read("id,km\na,1.024\nb,512".replace(",", separator))
+    assert len(read("id,km\na,1.024\nb,0.5".replace(",", separator))) == 2
