@@ -110,6 +110,8 @@ def test_entities_without_positions_start_at_their_first_tasks():
     [
         (day(job("a", 1), {"id": "b", "work": 5}), r"tasks\[1\], position.*since a has one"),
         (day({"id": "b", "work": 5}), r"tasks\[0\], position.*since Ana has"),
+        (day(job("a", 1), LUNCH | {"id": "dentist"}), r"tasks\[1\], position.*an id such as `break 1`"),
+        (day(job("a", 1), LUNCH | {"id": "breaker at the lunch room"}), "A break needs none if"),
         (day(job("a", 1), LUNCH | {"needs": {"gas": 1}}), "A break needs none if"),
         (day(job("a", 1), entities=[{"id": "Ana", "x": 1, "y": 1}, {"id": "Ben"}]), r"entities\[1\], position"),
         (day(job("a", 1), entities=[{"id": "Ana"}], return_home=True), "it has to return there"),
@@ -154,3 +156,20 @@ def test_the_matrix_exists_once_on_any_number_of_cores(monkeypatch):
         tracemalloc.stop()
 
     assert peak_bytes < 2 * 8 * 1510**2
+
+
+@pytest.mark.parametrize("name", ["break 1", "lunch Ana", "Ana's lunch break", "lunchA", "PAUSE_2"])
+def test_a_break_is_known_by_its_name(name):
+    assert name in starts(plan(day(job("a", 1), LUNCH | {"id": name})))
+
+
+@pytest.mark.parametrize(
+    ("mission", "fields"),
+    [
+        (day(job("a", 1), entities=[{"id": "Ana", "shift_end": 960}]), r"id, abilities, .*`available`, as in"),
+        (day(job("a", 1) | {"open_min": 480}), r"id, needs, .* work, .*`time_window`, as in .*--carry open_min"),
+    ],
+)
+def test_an_unknown_field_is_shown_those_that_exist(mission, fields):
+    with pytest.raises(InputError, match=fields):
+        plan(mission)

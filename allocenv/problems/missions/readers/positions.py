@@ -1,9 +1,10 @@
 """The positions in a mission file. All tasks have one or none has, and so it is with the entities.
 
-Breaks are the exception. A break is a task with one `entity` and a `time_window`, but without `needs` and without a
-position. It is taken wherever that entity is.
+Breaks are the exception. A break is a task that is called so, with one `entity` and a `time_window`, but without
+`needs` and without a position. It is taken wherever that entity is. Only the name tells it from an appointment.
 """
 
+import re
 from collections.abc import Sequence
 from itertools import filterfalse
 
@@ -13,7 +14,12 @@ from allocenv.utils.errors import InputError
 MAX_LONGITUDE = 180
 MAX_LATITUDE = 90
 
-BREAK_FIELDS = "A break needs none if it has one `entity`, a `time_window` and no `needs`"
+BREAK_FIELDS = (
+    "A break needs none if it has an id such as `break 1` or `lunch Ana`, one `entity`, a `time_window` and no `needs`"
+)
+
+# The letters of a break's id, apart from its entity's name. One more letter may number it.
+_BREAK_NAME = re.compile("s?(morning|afternoon|coffee|tea)?(break|lunch|pause|rest|meal|dinner)+(time|for|of)?.?")
 
 
 def settle_positions(entities: Sequence[MissionRecord], tasks: Sequence[MissionRecord], has_matrix: bool) -> None:
@@ -25,7 +31,7 @@ def settle_positions(entities: Sequence[MissionRecord], tasks: Sequence[MissionR
 
     if any(map(is_placed, [*entities, *tasks])):
         for task in tasks:
-            task.is_break = not is_placed(task) and _has_fields_of_break(task)
+            task.is_break = not is_placed(task) and _has_fields_of_break(task) and _is_called_break(task)
 
     jobs = [task for task in tasks if not task.is_break]
     for records in [[*entities, *jobs]] if has_matrix else [entities, jobs]:
@@ -60,6 +66,12 @@ def validate_no_breaks(file: MissionFile) -> None:
 def _has_fields_of_break(record: MissionRecord) -> bool:
     has_needs = not record.given_fields.isdisjoint(("needs", "levels"))
     return "time_window" in record.given_fields and not has_needs and len(record["entity"] or ()) == 1
+
+
+def _is_called_break(record: MissionRecord) -> bool:
+    letters, entity = (re.sub(r"[\W\d_]", "", name.casefold()) for name in (record["id"], record["entity"][0]))
+    shortened = (letters, letters.removeprefix(entity), letters.removesuffix(entity))
+    return any(map(_BREAK_NAME.fullmatch, shortened))
 
 
 def _validate_same_axes(records: Sequence[MissionRecord]) -> None:
