@@ -153,3 +153,52 @@ def test_virtctl_selects_the_target_by_its_real_label(tmp_path):
 
     assert "kubernetes.io/hostname=c " in (tmp_path / "plan" / "commands.virtctl.txt").read_text()
     assert "kubernetes.io/hostname=c " in export_commands(read_plan(tmp_path / "plan"), "virtctl")
+
+
+def cpu_labels(vendor="Intel", model="Icelake", accepts=("Icelake",), features=("vmx",), handler="new"):
+    """Return the labels of KubeVirt's node labeller."""
+    names = {
+        "cpu-vendor": [vendor],
+        "host-model-cpu": [model],
+        "cpu-model": accepts,
+        "cpu-model-migration": accepts,
+        "cpu-feature": features,
+        "host-model-required-features": features,
+    }
+    labels = {f"{kind}.node.kubevirt.io/{name}": "true" for kind in names for name in names[kind]}
+    return labels | {"kubevirt.io/virt-handler-image-hash": handler}
+
+
+OLDER_CPU = {"model": "Haswell", "accepts": ["Haswell"]}
+NEWER_SOURCE = {"accepts": ["Haswell", "Icelake"]}
+
+
+@pytest.mark.parametrize(
+    ("target", "model", "selected", "may_move"),
+    [
+        ({}, "host-model", "", True),
+        ({"model": "Sapphire", "accepts": ["Icelake", "Sapphire"]}, "host-model", "", True),
+        ({"vendor": "AMD"}, "host-model", "", False),
+        ({"features": []}, "host-model", "", False),
+        ({"handler": "old"}, "host-model", "", False),
+        (OLDER_CPU, "host-model", "", False),
+        (OLDER_CPU, None, "", False),
+        (OLDER_CPU, "host-model", "cpu-model-migration", True),  # it has started on such a node
+        (OLDER_CPU, "Haswell", "cpu-model", True),
+        (OLDER_CPU, None, "cpu-model", True),
+        (OLDER_CPU | {"vendor": "AMD"}, "Haswell", "cpu-model", False),
+    ],
+)
+def test_a_virtual_machine_goes_only_where_kubevirt_would_send_it(tmp_path, target, model, selected, may_move):
+    selector = {f"{selected}.node.kubevirt.io/Haswell": "true"} if selected else {}
+    items = [
+        node("a", cpu_labels(**NEWER_SOURCE)),
+        node("b", cpu_labels(**target)),
+        owned_pod(LAUNCHER, "a", "VirtualMachineInstance", VM, nodeSelector=selector),
+    ]
+    if model:
+        items.append(instance("True") | {"spec": {"domain": {"cpu": {"model": model}}}})
+    result = plan(write_json(tmp_path / "cluster.json", {"kind": "List", "items": items}), drain="a")
+
+    assert result.is_complete == may_move
+    assert ("has no other node whose CPU" in result.document.drain["a"].get(f"d/{LAUNCHER}", "")) != may_move

@@ -74,6 +74,7 @@ _NODE_SPEC = _schema("taints", "unschedulable", "drivers")  # the last is a CSIN
 _VOLUME_SPEC = _schema("accessModes", "csi", "hostPath", "local", "nodeAffinity", "storageClassName", "volumeName")
 _BUDGET_SPEC = _schema("selector", "unhealthyPodEvictionPolicy")
 _GANG_SPEC = _schema("minMember", "minTaskMember", "subGroups", "schedulingPolicy", "podGroups")
+_MACHINE_SPEC = _schema(domain=_schema(cpu=_schema("model")))  # a VirtualMachineInstance's
 _STATUS = _schema(
     "allocatable",
     "allocatedResources",
@@ -95,7 +96,7 @@ _OBJECT = _schema(
     "allowedTopologies",
     items=[Raw],  # an object may be a list itself
     metadata=_METADATA,
-    spec=_POD_SPEC | _NODE_SPEC | _VOLUME_SPEC | _BUDGET_SPEC | _GANG_SPEC,
+    spec=_POD_SPEC | _NODE_SPEC | _VOLUME_SPEC | _BUDGET_SPEC | _GANG_SPEC | _MACHINE_SPEC,
     status=_STATUS,
 )
 _LIST = _schema("kind", metadata=_schema("continue"), items=[Raw])
