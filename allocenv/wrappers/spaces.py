@@ -3,13 +3,18 @@
 S is the number of slots, N of bins, V of variants, and P of features per placement.
 """
 
+from typing import Any
+
 import numpy as np
 from gymnasium import spaces
 
 from allocenv.core import Problem, Sizes
+from allocenv.core.problem.interface import view_of
 
 # A user's features may have any unit. The bound is finite because environment checkers reject infinity.
 FEATURE_BOUND = 1e12
+
+_VIEW_ATTRIBUTE = "allocenv_view"
 
 # The values of `stage`: what is chosen next
 SLOT = 0
@@ -40,6 +45,17 @@ def observation_space(sizes: Sizes) -> spaces.Dict:
     With one slot, the action is its placement, and the observation is that of the second stage of the two-step form.
     """
     return state_space(sizes) if sizes.slots > 1 else two_step_space(sizes)
+
+
+def record_view(space: spaces.Space[Any], problem: Problem) -> None:
+    """Note the problem's `view` in its observation space, which Stable-Baselines3 stores with a model."""
+    vars(space)[_VIEW_ATTRIBUTE] = view_of(problem)
+
+
+def recorded_view(space: spaces.Space[Any]) -> int | None:
+    """Return the view that `record_view` has noted, if any."""
+    view: int | None = getattr(space, _VIEW_ATTRIBUTE, None)
+    return view
 
 
 def action_space(sizes: Sizes) -> spaces.MultiDiscrete | spaces.Discrete:
