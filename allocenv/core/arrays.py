@@ -109,8 +109,13 @@ def copy_arrays(state: State) -> dict[str, Array]:
 
 
 def load_arrays(state: State, saved: dict[str, Array]) -> None:
-    """Load the result of `copy_arrays` into the state, in place. Raises UserError if fields or shapes differ."""
+    """Load the result of `copy_arrays` into the state, in place. Raises UserError if fields or shapes differ.
+
+    An earlier version has not stored the state's `parts_added_later`, so these may be missing, and are then zero.
+    """
     arrays = dict(named_arrays(state))
+    added_later = getattr(state, "parts_added_later", ())
+    saved = {name: np.zeros_like(arrays[name]) for name in arrays if name.partition(".")[0] in added_later} | saved
     if arrays.keys() != saved.keys():
         differing = sorted(arrays.keys() ^ saved.keys())
         raise UserError(f"Expected the saved state to hold the fields of this problem; {differing} differ.")

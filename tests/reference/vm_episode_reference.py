@@ -27,6 +27,7 @@ class ReferenceEpisode:
         self.objective = objective
         self.goal = goal
         self.move_price = move_price
+        self.price_paid = 0.0
         self.steps_left = max_moves
 
         # A VM that needs no resource of a cell occupies no cell.
@@ -224,5 +225,6 @@ class ReferenceEpisode:
         self.places[vm] = self.placements(vm)[placement]
 
         reward = (value_before - self.value()) / reward_unit - self.move_price * self.vms[vm].cost
+        self.price_paid += reward_unit * self.move_price * self.vms[vm].cost
         has_reached_goal = self.goal is not None and self.value() <= self.goal + 1e-12
         return reward, is_last_step or has_reached_goal, False

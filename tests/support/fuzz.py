@@ -33,6 +33,7 @@ from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.cluster.units import UNITS
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.readers.registry import FORMATS, read_cluster
+from allocenv.problems.vm.reward.objective import coefficients_of
 from allocenv.problems.vm.solvers.actions import moves_of
 from allocenv.problems.vm.solvers.registry import SOLVERS
 from allocenv.tools.vm.check.replay import check_plan
@@ -230,7 +231,9 @@ def _check_solution(problem: VMRescheduling, cluster: Cluster, name: str, soluti
     moves = moves_of(problem, solution.actions)
     assert len(moves) <= problem.max_moves, name
     found = make_plan(cluster, problem.compiled_objective, problem.objective, [tuple(map(int, move)) for move in moves])
-    assert np.isclose(found.after, solution.objective, atol=1e-9), (name, found.after, solution.objective)
+    unit = coefficients_of(cluster, problem.compiled_objective).unit
+    price = unit * problem.move_price * sum(float(cluster.cost[vm]) for vm, _, _ in moves)
+    assert np.isclose(found.after + price, solution.objective, atol=1e-9), (name, found.after, solution.objective)
     assert found.after <= found.before + 1e-9, (name, found.before, found.after)
     for (vm, pm, variant), move in zip(moves, found.moves, strict=True):
         takes = cluster.demand[cluster.shape_of[vm], variant] > 0

@@ -19,7 +19,7 @@ from allocenv.problems.vm.solvers.linear import is_tuned_for
 from allocenv.problems.vm.solvers.look_ahead import LookAhead
 from allocenv.problems.vm.solvers.registry import DESCRIPTIONS, SINGLE_NODE_SOLVERS, solvers_for
 from allocenv.problems.vm.solvers.step_policies import step_policies
-from allocenv.utils.notes import Note, Weight, merge_notes
+from allocenv.utils.notes import Note, merge_notes
 
 METRIC_LABELS = {"gain": "improvement of the objective", "moves": "migrations", "emptied": "machines emptied"}
 ORIGINS = {
@@ -28,12 +28,6 @@ ORIGINS = {
 }
 
 GENERAL_OBJECTIVES = ("empty", "balance", "fill")  # those of the pretrained agent `vm_general`
-
-IGNORED_MOVE_PRICE = Note(
-    "the objective leaves out move_price, so the ranking favours methods that ignore it, as the episodes of our "
-    "pretrained agents do. To compare methods at equal cost, limit max_moves instead.",
-    Weight.CAUTION,
-)
 
 
 def baselines(problem: VMRescheduling) -> Baselines:
@@ -67,10 +61,9 @@ def adapt_portfolio(problem: VMRescheduling, solvers: Mapping[str, SolverSpec]) 
 
 
 def notes(problem: VMRescheduling, clusters: Sequence[Cluster]) -> list[Note]:
-    """Return what the readers have left out, and cautions about overloaded machines and about a price of moves."""
+    """Return what the readers have left out, and cautions about overloaded machines."""
     reading_notes = merge_notes([cluster.notes for cluster in clusters], lambda text, files: f"{text} (In {files}.)")
-    price_cautions = [IGNORED_MOVE_PRICE] if problem.move_price > 0 else []
-    return [*reading_notes, *overload_notes(clusters, problem.objective), *price_cautions]
+    return [*reading_notes, *overload_notes(clusters, problem.objective)]
 
 
 SPEC = ProblemSpec(

@@ -15,7 +15,6 @@ from allocenv.evaluation.tables.sentences import cautions
 from allocenv.planner import run_portfolio
 from allocenv.problems.vm.problem import VMRescheduling
 from allocenv.problems.vm.readers.bytedance import write_bytedance
-from allocenv.problems.vm.spec import IGNORED_MOVE_PRICE
 
 
 def first_problem(set_name, **params):
@@ -76,10 +75,13 @@ def test_an_evaluation_says_when_an_agent_was_trained_for_another_objective(obje
     assert [note.text.partition(" was ")[0] for note in notes] == ([] if is_covered else ["mine", "vmr2l"])
 
 
-def test_an_evaluation_says_that_its_ranking_leaves_out_the_price_of_moves():
-    results = allocenv.evaluate("vm", against="greedy", limit=1, n_pms=6, move_price=0.4)
+def test_an_evaluation_counts_the_price_of_moves():
+    free, priced = (
+        allocenv.evaluate("vm", against="random", limit=2, n_pms=6, max_moves=3, move_price=price) for price in (0, 0.4)
+    )
 
-    assert IGNORED_MOVE_PRICE in results.notes
+    assert "price of moves" in str(priced)
+    assert (priced.to_pandas()["objective"] > free.to_pandas()["objective"]).all()
 
 
 @pytest.mark.slow

@@ -100,7 +100,9 @@ def test_a_random_episode_matches_the_reference(snapshot, objective, goal, move_
     stop_slot = len(vms)
 
     for _ in range(MAX_MOVES):
-        assert batch.costs()[0] == pytest.approx(reference.value(), abs=1e-9)
+        assert batch.costs()[0] == pytest.approx(
+            reference.value() + reference.price_paid, abs=1e-6 if move_price else 1e-9
+        )
 
         batch.observe()  # fills the cache that `check` examines
         slot = mostly_legal_slot(rng, reference.slot_mask())
@@ -359,3 +361,15 @@ def test_the_consistency_check_notices_a_corrupted_array(array):
 
     with pytest.raises(ValueError, match="Row 0"):
         batch.problem.check(batch.state, 0)
+
+
+def test_a_state_that_was_stored_without_the_price_paid_still_loads():
+    batch = Batch(VMRescheduling(n_pms=4, move_price=0.5), 1)
+    batch.reset(seed=0)
+    saved = batch.state_dict()
+    costs = batch.costs().tolist()
+
+    del saved["state"]["payments.n_moves"], saved["state"]["payments.total_cost"]
+    batch.load_state_dict(saved)
+
+    assert batch.costs().tolist() == costs

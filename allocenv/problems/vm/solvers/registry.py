@@ -150,13 +150,14 @@ def _solve_exactly(problem: VMRescheduling, cluster: Cluster, options: SolverOpt
         moves = order_moves(cluster, weights, result.bin_of, result.variant_of)[:max_moves]
         solution = best_solution(problem, cluster, actions_of(problem, moves), "exact", start_time, solution)
 
-    if solution.objective > result.objective + TOLERANCE:  # the moves block each other, so allow detours
+    optimum = result.value if problem.counts_price and problem.goal is None else result.objective
+    if solution.objective > optimum + TOLERANCE:  # the moves block each other, so allow detours
         detours = order_moves(cluster, weights, result.bin_of, result.variant_of, max_moves)
         solution = best_solution(problem, cluster, actions_of(problem, detours), "exact", start_time, solution)
 
     if not np.isfinite(weights.goal) and weights.move_price == 0:  # only then does the bound apply to the objective
         return replace(solution, bound=result.bound)
-    is_attained = solution.objective <= result.objective + TOLERANCE and len(solution.actions) <= len(moves)
+    is_attained = solution.objective <= optimum + TOLERANCE and len(solution.actions) <= len(moves)
     return replace(solution, optimal=bool(result.proven and is_attained))
 
 
