@@ -26,9 +26,7 @@ jobs:
           make kubernetes server trl CONSTRAINTS=
           .venv/bin/pip install libcachesim pyyaml torchrl
       - run: .venv/bin/allocenv data get
-      - run: make test-all ARGS="--fail-on-skip --ignore $VERL_TESTS"
-        env:
-          VERL_TESTS: tests/tools/budget/trainers/test_verl.py
+      - run: make test-all ARGS=--fail-on-skip
       - run: .ci/fallback vm
       - name: Fail if users get a numba that our dispatcher was not tested with
         if: ${{ !cancelled() }}
@@ -60,17 +58,19 @@ jobs:
         run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends wine wine64 binutils
       - run: bash .ci/full ${{ matrix.stages }}
 
-  # verl pins many packages, so it has an environment of its own. It cannot yet be installed on our Python.
-  verl:
-    continue-on-error: true
+  # Move to this Python once OR-Tools, Ray and ONNX Runtime have releases for it. Until then, pip takes a candidate.
+  next-python:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     env:
+      OMP_NUM_THREADS: "1"
       PIP_EXTRA_INDEX_URL: https://download.pytorch.org/whl/cpu
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
-          python-version-file: .python-version
-      - run: pip install -e '.[dev]' 'verl>=0.9.1'
-      - run: pytest --fail-on-skip tests/tools/budget/trainers/test_verl.py
+          python-version: "3.15"
+      - run: pip install -e . pytest pytest-timeout pytest-xdist hypothesis
+      - run: allocenv train vm --set n_pms=10 --set max_moves=4 --steps 1024 --out out/runs
+      - run: allocenv evaluate out/runs --limit 4
+      - run: pytest -q -m "not slow and not data" tests/utils/code tests/problems/vm/solvers/exact
