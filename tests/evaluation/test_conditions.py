@@ -170,7 +170,7 @@ def test_a_second_parameter_may_vary_on_request():
 
 
 def test_the_parameters_of_an_instance_set_follow_from_it():
-    sets = [evaluate("missions", instances=name, limit=1) for name in ("test", "technicians")]
+    sets = [evaluate("vm", instances=name, limit=1) for name in ("odd", "pods")]
 
     assert sets[0].params != sets[1].params
     assert len(allocenv.compare(sets, by="instances").series.evaluations) == 2

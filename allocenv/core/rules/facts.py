@@ -1,10 +1,11 @@
 """`Facts`, the argument `s` of the hooks with which a subclass changes a problem's rules."""
 
 from collections.abc import Mapping
-from typing import Any, get_args, get_type_hints
+from typing import Any, get_args
 
 import numpy as np
 
+from allocenv.utils.code.type_hints import hints_of
 from allocenv.utils.display.spelling import did_you_mean
 
 
@@ -45,7 +46,7 @@ class Facts:
 
 def describe_facts(facts_class: type) -> dict[str, str]:
     """Return the shape and the meaning of each field of a NamedTuple, which its `Annotated` types give."""
-    hints = get_type_hints(facts_class, include_extras=True)
+    hints = hints_of(facts_class)
     return {name: get_args(hint)[1] for name, hint in hints.items()}
 
 

@@ -13,6 +13,7 @@ import numpy as np
 
 from allocenv.core import Instance, Problem
 from allocenv.core.batch import Batch
+from allocenv.core.problem.subclasses import HOOKS, OBSERVING_MEMBERS
 from allocenv.core.solving.room import with_room_for
 from allocenv.evaluation.analysis.conditions import DEFAULT_PROBE, SOURCE
 from allocenv.evaluation.analysis.result_data import ProblemIdentity
@@ -24,6 +25,7 @@ from allocenv.utils.code.source_fingerprint import source_fingerprint
 from allocenv.utils.files.io import visible_entries
 from allocenv.utils.hashing import checksum, fingerprint
 
+LEARNING_MEMBERS = (*HOOKS, *OBSERVING_MEMBERS, "draw", "render_text", "render_figure")
 PROBE_DECISIONS = 300  # on the first instance; the n-th gets an n-th of them, so that many instances cost little more
 
 
@@ -42,7 +44,10 @@ def identify_problem(setting: Setting) -> ProblemIdentity:
     with suppress(Exception):  # the class need not work without the parameters that the user has given
         instance = control().sample_instance(np.random.default_rng(0))
         probes[DEFAULT_PROBE] = _probe(with_room_for(control(), [instance]), instance, PROBE_DECISIONS)
-    return replace(identity, code=source_fingerprint(control), probes=probes)
+
+    # A new variant in the same file, another reward or another feature leaves the rules as they are.
+    code = source_fingerprint(control, by_file=False, ignored_members=LEARNING_MEMBERS)
+    return replace(identity, code=code, probes=probes)
 
 
 def _contents(problem: Any) -> dict[str, str]:

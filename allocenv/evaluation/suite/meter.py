@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import fields, is_dataclass
+from functools import wraps
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -99,11 +100,13 @@ class Meter:
         plain_getstate = self.problem_class.__getstate__
         plain_play_compiled: Any = getattr(self.problem_class, "play_compiled", None)
 
+        @wraps(plain_step)  # so that the check of a user's subclass still finds the method that it inherits
         def step(problem: Problem, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
             plain_step(problem, state, actions, out, lo, hi)
             if not _is_resetting.get():  # a problem may step to the agent's first choice
                 self._count(problem, hi - lo)
 
+        @wraps(plain_reset_row)
         def reset_row(problem: Problem, state: State, row: int, instance: Instance) -> None:
             token = _is_resetting.set(True)
             try:

@@ -27,7 +27,7 @@ from allocenv.utils.hashing import checksum, fingerprint
 
 _REPORTED_PACKAGES = ("numpy", "numba", "gymnasium", "torch", "stable-baselines3", "sb3-contrib")
 # The versions of these packages may change results.
-_NUMERICAL_PACKAGES = ("numpy", "numba", "scipy", "torch", "ortools")
+_NUMERICAL_PACKAGES = ("numpy", "numba", "scipy", "torch", "stable-baselines3", "sb3-contrib", "ortools")
 _IMPORT_TIME = time.time()
 
 

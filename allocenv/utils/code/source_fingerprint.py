@@ -5,7 +5,7 @@ import re
 import sys
 from argparse import Namespace
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from copy import copy
 from dataclasses import MISSING, dataclass, field, fields, is_dataclass
@@ -29,7 +29,7 @@ _TOLD_BY_TEXT = (slice, Number, bytearray, date, time, timedelta, np.dtype, attr
 _MADE_BY_PYTHON = re.compile(r"_\w*_|_abc_impl|_is_protocol|_is_runtime_protocol|_asdict|_make|_replace")
 
 
-def source_fingerprint(definition: object) -> str:
+def source_fingerprint(definition: object, *, by_file: bool = True, ignored_members: Collection[str] = ()) -> str:
     """Return a hash that changes with the user's code behind a class, but not with allocenv, other libraries or Python.
 
     An imported module counts with its whole file, and with the user's own modules that it imports. A notebook has no
@@ -40,12 +40,14 @@ def source_fingerprint(definition: object) -> str:
 
     Args:
         definition: the class, or a function. Its package counts as the user's own even if it is installed.
+        by_file: if False, an imported module counts as a notebook does, so its other definitions do not.
+        ignored_members: the methods that do not count in that case.
     """
-    own_package = top_level(getattr(definition, "__module__", ""))
-    survey = _Walk(own_package, _Names())
+    new_walk = partial(_Walk, top_level(getattr(definition, "__module__", "")), by_file, ignored_members)
+    survey = new_walk(_Names())
     survey.describe(definition)
 
-    walk = _Walk(own_package, survey.names)
+    walk = new_walk(survey.names)
     description = walk.describe([definition])
     return checksum(repr(description) + modules_fingerprint(walk.modules, walk.own_packages))
 
@@ -90,8 +92,10 @@ class _Walk:
         names: the names in the code that it has come across. A second walk is given them from the start.
     """
 
-    def __init__(self, own_package: str, known_names: _Names) -> None:
+    def __init__(self, own_package: str, by_file: bool, ignored_members: Collection[str], known_names: _Names) -> None:
         self.own_packages = [own_package]
+        self.by_file = by_file
+        self.ignored_members = ignored_members
         self.modules: set[str] = set()
         self.names = _Names()
         self._known = known_names
@@ -147,6 +151,8 @@ class _Walk:
 
     def _is_written_by_hand(self, cls: type, name: str, member: Any) -> bool:
         """Return False for what Python adds to a class: its line number, or a constructor with the inherited fields."""
+        if name in self.ignored_members:
+            return False
         if any(vars(base).get(name, self) is member for base in cls.__bases__):  # a worker's copy lacks it
             return False
         if not _MADE_BY_PYTHON.fullmatch(name):
@@ -222,7 +228,7 @@ class _Walk:
         """Note a module, and return whether its definitions are described one by one, since it has no file."""
         if not self._is_own(module):
             return False
-        if not has_source_file(module):
+        if not (self.by_file and has_source_file(module)):
             self._is_in_script = True
             return True
 
