@@ -333,19 +333,21 @@ def evaluate(
     requests = ((SAMPLED, sampled, samples), (BEAM, beam, beam_width))
     searches = {search: size for search, is_asked, size in requests if is_asked or size}
     asks_for_verdicts = agent_groups or subjects[0].runs or len(subjects) > 1
-    baselines, own_rules = parse_against(MAIN if against is None else against, beside_agents=bool(asks_for_verdicts))
+    baselines, users_heuristics = parse_against(
+        MAIN if against is None else against, beside_agents=bool(asks_for_verdicts)
+    )
     if against is None and asks_for_verdicts and not searches:
         baselines = FOR_VERDICT
 
-    rule_groups = {}
-    if own_rules:
+    heuristic_groups = {}
+    if users_heuristics:
         from allocenv.evaluation.inputs.grouping import load_agent_groups
 
-        rule_groups = load_agent_groups(own_rules)
+        heuristic_groups = load_agent_groups(users_heuristics)
 
     def make_job(subject: Subject) -> EvaluationJob:
         groups = subject.agent_groups(agent_groups)
-        if duplicates := rule_groups.keys() & groups.keys():
+        if duplicates := heuristic_groups.keys() & groups.keys():
             raise ArgumentError(f"`against`: an agent is called {min(duplicates)} too; give it another name.")
 
         setting_with = partial(
@@ -359,13 +361,13 @@ def evaluate(
         )
         job = EvaluationJob(
             setting=setting_with(limit),
-            agents=groups | rule_groups,
+            agents=groups | heuristic_groups,
             against=baselines,
             seconds=seconds,
             seed=seed,
             seeds=seeds,
             searches=searches,
-            own_rules=tuple(rule_groups),
+            users_heuristics=tuple(heuristic_groups),
             pretrained_starts=pretrained_starts(groups),
             progress=progress,
         )

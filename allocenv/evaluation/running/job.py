@@ -60,7 +60,7 @@ class EvaluationJob:
     seeds: int
     # Those of `kinds.AGENT_SEARCHES` that were asked for, each with its samples or width; None if `seconds` limit it
     searches: Mapping[str, int | None] = field(default_factory=dict)
-    own_rules: Collection[str] = ()  # the names of those `agents` that the user has given as baselines
+    users_heuristics: Collection[str] = ()  # the names of those `agents` that the user has given as baselines
     pretrained_starts: Collection[str] = ()  # the pretrained agents from which any of `agents` was fine-tuned
     name_ending: str = ""  # see `ResultData.name_ending`
     progress: bool = True
@@ -331,7 +331,13 @@ class EvaluationJob:
         methods = {}
         for name, runs in self.agents.items():
             problem = problem_for(runs[0], self.setting.problem)
-            kind = kinds.HEURISTIC if name in self.own_rules else kinds.INITIAL if runs[0].is_initial else kinds.YOURS
+            kind = (
+                kinds.HEURISTIC
+                if name in self.users_heuristics
+                else kinds.INITIAL
+                if runs[0].is_initial
+                else kinds.YOURS
+            )
             methods[name] = Method([episode_solver(agent) for agent in runs], kind, problem=problem)
             if all(gains_from_batches(agent, problem) for agent in runs):
                 methods[name] = replace(methods[name], batch_solvers=[batch_solver(agent) for agent in runs])
