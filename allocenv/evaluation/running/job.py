@@ -36,6 +36,7 @@ from allocenv.problems.registry import is_user_defined, registrations, spec_of
 from allocenv.problems.score_scale import scale_methods
 from allocenv.problems.variants import control_of
 from allocenv.utils.code.source_files import LIBRARY, top_level
+from allocenv.utils.display.spelling import enumeration
 from allocenv.utils.errors import ArgumentError, one_line
 from allocenv.utils.notes import Note, Weight
 from allocenv.utils.processes.pickling import Parcel
@@ -268,7 +269,7 @@ class EvaluationJob:
 
         notes = []
         for power, names in names_by_power.items():
-            text = f"{_enumeration(names)} cannot {power}, unlike {_enumeration(others)}, so the terms differ."
+            text = f"{enumeration(names)} cannot {power}, unlike {enumeration(others)}, so the terms differ."
             are_heuristics = all(self.methods[name].kind == kinds.HEURISTIC for name in names)
             notes.append(Note(text, Weight.SETTING if are_heuristics else Weight.CAUTION))
         return notes
@@ -427,8 +428,4 @@ def _with_limit(methods: Mapping[str, Method], seconds: float) -> dict[str, Meth
 
 
 def _were_trained(names: Sequence[str]) -> str:
-    return f"{_enumeration(names)} {'was' if len(names) == 1 else 'were'} trained"
-
-
-def _enumeration(names: Sequence[str]) -> str:
-    return names[0] if len(names) == 1 else f"{', '.join(names[:-1])} and {names[-1]}"
+    return f"{enumeration(names)} {'was' if len(names) == 1 else 'were'} trained"

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import NamedTuple
 
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.core.reporting.rows import Row, methods_of
@@ -20,17 +19,9 @@ from allocenv.utils.processes.pool import TaskName
 from allocenv.utils.processes.task_cache import results_folder
 
 
-class CheckedJob(NamedTuple):
-    """A job that has passed all checks, and whose methods are compiled."""
-
-    job: EvaluationJob
-    runner: MethodRunner
-    cautions: list[Note]
-
-
 @dataclass(frozen=True)
 class EvaluationPlan:
-    """What remains to be done for a checked job.
+    """What remains to be done for a job that has passed all checks.
 
     Attributes:
         out: the output folder, if there is one. See `save_results`.
@@ -52,17 +43,16 @@ class EvaluationPlan:
     pooled_tasks: Sequence[TaskName]
 
 
-def prepare_evaluation(job: EvaluationJob, show_progress: ShowProgress) -> CheckedJob:
-    """Compile a job's methods. Raises UserError if an agent does not fit, or if a view shows the future."""
-    runner = job.prepare(show_progress)
-    return CheckedJob(job, runner, check_users_views(job.setting))
-
-
 def plan_evaluation(
-    prepared: CheckedJob, engine: EngineOptions, reference: str | None, out: Path | None, show_progress: ShowProgress
+    job: EvaluationJob, engine: EngineOptions, reference: str | None, out: Path | None, show_progress: ShowProgress
 ) -> EvaluationPlan:
-    """Look for a job's earlier results, and list its other tasks. `allocenv.evaluate` describes the arguments."""
-    job, runner, cautions = prepared
+    """Compile and check a job's methods, and look for their earlier rows. `allocenv.evaluate` describes the arguments.
+
+    Raises:
+        UserError: an agent does not fit, or a view shows the future.
+    """
+    runner = job.prepare(show_progress)
+    cautions = check_users_views(job.setting)
     methods = runner.rounds[-1]
 
     show_progress(f"{job.setting.problem_name}: checking that no method reads the future", 0.0)

@@ -21,10 +21,10 @@ from allocenv.evaluation.tables.sentences import (
     count_instances,
     describe_coverage,
     describe_missing_values,
-    enumeration,
     setting_sentences,
     table_title,
 )
+from allocenv.utils.display.spelling import enumeration
 
 METHOD = "method"  # the header of the first column
 COLUMN_GAP = 2  # characters

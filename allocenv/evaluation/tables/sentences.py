@@ -35,6 +35,7 @@ from allocenv.evaluation.tables.columns import (
     objective_decimals,
 )
 from allocenv.evaluation.tables.trainings import describe_differences
+from allocenv.utils.display.spelling import enumeration
 from allocenv.utils.notes import Note, Weight, with_weight
 
 NOT_SIGNIFICANT_SENTENCE = f"{NOT_SIGNIFICANT} Not significant."
@@ -135,11 +136,6 @@ def describe_coverage(evaluations: Sequence[ResultData]) -> str:
     if max(n_runs, default=0) > 1:
         return f"{sentence} and the training seeds{', where an agent has several' if 1 in n_runs else ''}."
     return f"{sentence}, for one training seed." if any(each.checkpoints for each in evaluations) else f"{sentence}."
-
-
-def enumeration(names: Sequence[str]) -> str:
-    """Return names as in `a, b and c`."""
-    return names[0] if len(names) == 1 else f"{', '.join(names[:-1])} and {names[-1]}"
 
 
 def interval_units(results: ResultData) -> list[str]:

@@ -26,6 +26,11 @@ def did_you_mean(name: str, known: Iterable[str]) -> str:
     return f" (did you mean `{closest}`?)" if closest else ""
 
 
+def enumeration(names: Sequence[str]) -> str:
+    """Return names as in `a, b and c`."""
+    return names[0] if len(names) == 1 else f"{', '.join(names[:-1])} and {names[-1]}"
+
+
 def parse_names(text: str, known: Iterable[str], option: str) -> tuple[str, ...]:
     """Return the unique names in a comma-separated list, or all known names for `all`.
 
