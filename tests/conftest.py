@@ -14,11 +14,11 @@ from hypothesis import HealthCheck, settings
 
 from allocenv.cli.app import main
 from allocenv.core.solving.clock import counted
+from allocenv.playing.shards import FOLDER_VARIABLE, SIZE_VARIABLE
 from allocenv.utils.display.console import WIDTH
 from allocenv.utils.files.paths import MissingData, data_folder
 from allocenv.utils.processes.compilers import PROCESSES_VARIABLE
 from allocenv.utils.processes.cores import usable_bytes, usable_cores
-from allocenv.utils.processes.task_cache import FOLDER_VARIABLE, SIZE_VARIABLE
 
 pytest_plugins = ["tests.support.sampling", "tests.support.timing"]
 

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 import allocenv
+from allocenv.playing.shards import ResultCache
 from allocenv.utils.files.io import write_atomically
-from allocenv.utils.processes.task_cache import ResultCache
 from tests.support.paths import ROOT
 from tests.support.training import train_briefly
 

@@ -16,11 +16,11 @@ from filelock import FileLock
 from allocenv.core.reporting.rows import Row
 from allocenv.playing.collecting import receive_rows
 from allocenv.playing.runner import MethodRunner
+from allocenv.playing.shards import LOCK_FILE, ResultCache, cache_bytes, trim_caches
 from allocenv.problems.dependencies import reuse_key
 from allocenv.utils.code.provenance import machine
 from allocenv.utils.hashing import fingerprint, ignored_fields
 from allocenv.utils.processes.pool import TaskName, local_pool, run_tasks
-from allocenv.utils.processes.task_cache import LOCK_FILE, ResultCache, cache_bytes, trim_caches
 
 type _Record = dict[str, Any]  # a `Row.to_dict()`
 type _Results = dict[TaskName, list[_Record]]

@@ -10,8 +10,8 @@ import pytest
 
 import allocenv
 from allocenv.evaluation.files.result_files import read_results, write_results
+from allocenv.playing.shards import SIZE_VARIABLE
 from allocenv.problems import dependencies
-from allocenv.utils.processes.task_cache import SIZE_VARIABLE
 from tests.support.training import SHORT_TRAINING, SMALL_PARAMS
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("cli", "result_cache")]

@@ -29,8 +29,8 @@ from allocenv.cli.compile import JOBS, ONE_UPDATE, THEN, in_empty_folder, run_co
 from allocenv.jit.dispatcher import InnerDispatcher, KernelDispatcher
 from allocenv.jit.kernel_list import KERNEL_LIST_FILE, ArgumentTypes, KernelList, ListedKernel, listed_name
 from allocenv.jit.tuples import TupleAddress
+from allocenv.playing.shards import SIZE_VARIABLE
 from allocenv.problems.registry import built_in_names
-from allocenv.utils.processes.task_cache import SIZE_VARIABLE
 
 MIN_SECONDS = 1.0  # of a listed job
 

@@ -10,12 +10,12 @@ import allocenv
 from allocenv.agents.training.baselines import start_baselines
 from allocenv.agents.training.validation import Validation
 from allocenv.agents.two_stage.graph.network import GraphNetwork
+from allocenv.playing import shards
 from allocenv.playing.collecting import RowProgress
+from allocenv.playing.shards import SIZE_VARIABLE, ResultCache, trim_caches
 from allocenv.problems import dependencies, registry
 from allocenv.problems.storage.simulator.devices import DEVICES, write_device
 from allocenv.problems.voting.problem import Voting
-from allocenv.utils.processes import task_cache
-from allocenv.utils.processes.task_cache import SIZE_VARIABLE, ResultCache, trim_caches
 from tests.support.machines import Machines
 
 
@@ -39,7 +39,7 @@ class OwnNetwork(GraphNetwork):
 def _with_cache(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv(SIZE_VARIABLE)
-    monkeypatch.setattr(task_cache, "user_cache_path", lambda *_, **__: tmp_path / "cache")
+    monkeypatch.setattr(shards, "user_cache_path", lambda *_, **__: tmp_path / "cache")
     monkeypatch.setattr(dependencies, "is_edited_since_import", lambda: False)  # as it is while a developer works
 
 
@@ -103,7 +103,7 @@ def test_a_training_is_judged_against_todays_baselines():
 def test_the_same_switch_turns_off_the_cache_of_a_training(megabytes, is_stored, monkeypatch):
     monkeypatch.setenv(SIZE_VARIABLE, megabytes)
 
-    next(start_baselines(Validation(Voting(), 2), task_cache.results_folder()))
+    next(start_baselines(Validation(Voting(), 2), shards.results_folder()))
 
     assert Path("cache").exists() == is_stored
 
@@ -171,19 +171,19 @@ def test_a_users_network_or_function_is_played_again():
 
 
 @pytest.mark.parametrize(
-    "play", [evaluate, lambda: next(start_baselines(Validation(Voting(), 2), task_cache.results_folder()))]
+    "play", [evaluate, lambda: next(start_baselines(Validation(Voting(), 2), shards.results_folder()))]
 )
 def test_whatever_stores_rows_makes_room_for_them(play, monkeypatch):
     monkeypatch.setenv(SIZE_VARIABLE, "1")
-    old_cache = ResultCache(task_cache.results_folder(), "0" * 16)
+    old_cache = ResultCache(shards.results_folder(), "0" * 16)
     old_cache.write({"task": "x" * 10**6})
-    (old_cache.folder / task_cache.LOCK_FILE).touch()
+    (old_cache.folder / shards.LOCK_FILE).touch()
     os.utime(old_cache.folder, (1e9, 1e9))
 
     play()
 
     assert not old_cache.folder.exists()
-    assert any(task_cache.results_folder().iterdir())
+    assert any(shards.results_folder().iterdir())
 
 
 def test_a_cache_that_cannot_be_written_does_no_harm():

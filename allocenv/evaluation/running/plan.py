@@ -13,10 +13,10 @@ from allocenv.evaluation.running.identifying import identify_problem
 from allocenv.evaluation.running.job import EvaluationJob
 from allocenv.playing.collecting import ShowProgress
 from allocenv.playing.runner import MethodRunner
+from allocenv.playing.shards import results_folder
 from allocenv.playing.store import RowStore
 from allocenv.utils.notes import Note
 from allocenv.utils.processes.pool import TaskName
-from allocenv.utils.processes.task_cache import results_folder
 
 
 @dataclass(frozen=True)

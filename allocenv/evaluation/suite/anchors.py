@@ -17,10 +17,10 @@ from allocenv.core.reporting.statistics import one_per_source
 from allocenv.evaluation.inputs.baselines import available_baselines, takes_one_pass
 from allocenv.evaluation.suite.task import SYNTHETIC, Task, Variation
 from allocenv.playing.runner import Method, MethodRunner
+from allocenv.playing.shards import results_folder
 from allocenv.playing.store import RowStore
 from allocenv.utils.errors import UserError
 from allocenv.utils.files.io import read_json_object
-from allocenv.utils.processes.task_cache import results_folder
 
 ANCHORS_FILE = Path(__file__).with_name("anchors.json")
 ANCHORS_ARRAYS = ANCHORS_FILE.with_suffix(".npz")  # the `ARRAY_FIELDS`, named TASK/TRACK/FIELD

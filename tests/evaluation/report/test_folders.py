@@ -13,7 +13,7 @@ from allocenv.evaluation.files.result_files import write_results
 from allocenv.evaluation.report.curves import read_training
 from allocenv.evaluation.report.html import SavedEvaluation
 from allocenv.evaluation.report.merging import merge_comparable
-from allocenv.utils.processes.task_cache import SHARD_FORMAT
+from allocenv.playing.shards import SHARD_FORMAT
 from tests.support.shop import MALL, SHOP, Shop, train
 from tests.support.training import train_briefly
 

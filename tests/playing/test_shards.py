@@ -5,7 +5,7 @@ import math
 
 import pytest
 
-from allocenv.utils.processes.task_cache import ResultCache
+from allocenv.playing.shards import ResultCache
 
 
 @pytest.fixture
