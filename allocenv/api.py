@@ -58,6 +58,7 @@ def train(
     *,
     input: PathLike | None = None,
     steps: int | None = None,
+    stop_at_step: int | None = None,
     seed: int | None = None,
     seeds: int | None = None,
     init: PathLike | None = None,
@@ -86,6 +87,8 @@ def train(
             on the rest. Name any `columns` or `format` among the `overrides`.
         steps: the length of the training in decisions, rounded up to a whole update; in episodes for `preassign` and
             `preassign_sac`. By default, it is the config's `train.total_steps`, which counts the algorithm's own steps.
+        stop_at_step: stops the training there, as Ctrl-C would, and leaves its schedules those of the whole length. It
+            counts as `train.total_steps` does. The same call without it resumes the run.
         seed: a random seed that overrides the config's (default: 0).
         seeds: the number of consecutive seeds to train, from that one on.
         init: weights to fine-tune: a pretrained name, a run, a checkpoint, a .safetensors or an SB3 .zip file. The
@@ -118,7 +121,7 @@ def train(
     """
     from allocenv.agents.engines.request import TrainOptions, read_request
 
-    _validate_counts(steps=steps, seeds=seeds, processes=processes, widen=widen)
+    _validate_counts(steps=steps, stop_at_step=stop_at_step, seeds=seeds, processes=processes, widen=widen)
     if init is not None and not isinstance(init, str | os.PathLike):
         raise UserError(f"init: expected a name or a path, got {type(init).__name__}. Save the model first.")
 
@@ -133,6 +136,7 @@ def train(
     options = TrainOptions(
         overrides=settings,
         steps=steps,
+        stop_at_step=stop_at_step,
         seed=seed,
         seeds=seeds,
         planners_params=planners_params,

@@ -29,6 +29,7 @@ class TrainOptions:
 
     overrides: Mapping[str, Any] = field(default_factory=dict)
     steps: int | None = None
+    stop_at_step: int | None = None
     seed: int | None = None
     seeds: int | None = None
     input: str | None = None
