@@ -23,9 +23,8 @@ from allocenv.agents.files.runs import common_folder
 from allocenv.agents.training import run_dir
 from allocenv.agents.training.shared_folder import claim_shared_folder
 from allocenv.agents.training.signals import catch_stop_signals
-from allocenv.agents.training.tensorboard import TENSORBOARD_URL
+from allocenv.agents.training.tensorboard import curves_hint
 from allocenv.utils.display.console import print_lines, report_console
-from allocenv.utils.display.shell import command_line
 from allocenv.utils.errors import ArgumentError, one_line
 from allocenv.utils.processes.cores import usable_cores
 from allocenv.utils.processes.pickling import Parcel
@@ -81,7 +80,8 @@ def run_trainings(
             _clear_folders(trainings)
         for training in trainings:
             claim_shared_folder(training.config, training.rivals.baselines_folder)
-        print_lines(report_console(stderr=True, quiet=not trainings[0].progress), _curves_hint(trainings))
+        log_folder = common_folder({training.rivals.problem_folder for training in trainings})
+        print_lines(report_console(stderr=True, quiet=not trainings[0].progress), curves_hint(log_folder))
 
         if division.pool is None:
             endings = _train_in_turn(trainings, division.shares, stop_requested)
@@ -142,14 +142,6 @@ def _validate_use_for_ray(trainings: Sequence[Training]) -> None:
         if not training.shares_out_work:
             advice = "Train several `seeds`, or give a PPO several shards with `widen`"
             raise ArgumentError(f"`engine='ray'`: {training.name} would run in this process alone. {advice}.")
-
-
-def _curves_hint(trainings: Sequence[Training]) -> list[str]:
-    folder = common_folder({training.rivals.problem_folder for training in trainings})
-    return [
-        f"To watch the curves, run: tensorboard --logdir {command_line(folder)}",
-        f"This address gives each method one colour: {TENSORBOARD_URL}",
-    ]
 
 
 def _clear_folders(trainings: Sequence[Training]) -> None:

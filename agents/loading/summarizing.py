@@ -39,6 +39,8 @@ def summarize_training(agent: Agent) -> TrainingSummary | None:
 
     lengths = lengths_of(config, sessions)
     commands = [_command(config, length, is_alone=len(lengths.total_steps) == 1) for length in lengths.total_steps]
+    if (info := agent.checkpoint) and 0 < info.last_step < info.total_steps:
+        commands[-1] += f" --stop-at-step {info.last_step}"
     was_resumed_before_export = agent.checkpoint is None and bool(sessions[0].get("resumed_from"))
 
     return TrainingSummary(

@@ -58,12 +58,12 @@ class ValidationSummary:
 
 
 def describe_earlier_checkpoints(steps: Sequence[tuple[int, int]], unit: StepUnit) -> str:
-    """Return a remark such as `at 640 of 1,280 decisions`, given each seed's shown and last step; or else nothing."""
+    """Return a remark such as `checkpoint at 640 of 1,280 decisions`, given each seed's shown and last step."""
     earlier = [(step, last_step) for step, last_step in steps if step < last_step]
     if not earlier:
         return ""
     if len(steps) == 1:
-        return f"at {unit.share_text(*earlier[0])}"
+        return f"checkpoint at {unit.share_text(*earlier[0])}"
     return f"{len(earlier)} {'seed' if len(earlier) == 1 else 'seeds'} at an earlier checkpoint"
 
 

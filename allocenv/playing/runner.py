@@ -47,6 +47,7 @@ class Method:
     trained_for: str = ""  # the objective of a pretrained agent
     training_params: Mapping[str, Any] | None = None  # the problem's parameters in its training
     pretrained: str = ""  # its name
+    run_names: Sequence[str] = ()  # such as `seed 3`, if there are several training runs
     starts: Mapping[str, Solution] = field(default_factory=dict)  # warm starts, by the label of their instance
 
     @classmethod

@@ -2,8 +2,6 @@
 
 import html
 import re
-import shlex
-import shutil
 from pathlib import Path
 
 import pytest
@@ -108,18 +106,31 @@ def test_each_agent_has_its_verdict_and_its_own_picture(succeeds):
         assert set(re.findall(r"episode of (\w+), on [^<]*? for \1 \(your agent\)", page)) == agents
 
 
-@pytest.mark.parametrize("subject", [["elsewhere"], ["vm", "--agent", "my one=elsewhere", "--set", "n_pms=4"]])
-def test_the_commands_of_the_report_repeat_the_result(succeeds, subject):
-    train_briefly(seeds=2, out="elsewhere")
-    options = ("--limit", 3, "--against", "greedy,look_ahead", "--set", "max_moves=2")
-    table = succeeds("evaluate", *subject, *options, "--out", "tested").partition("Charts and details")[0]
-    commands = re.findall(r"<code>(allocenv (?:train|evaluate) .*?)</code>", report_of("tested"))
-    shutil.rmtree("elsewhere")
+def test_the_picture_of_several_seeds_names_the_one_that_has_played(succeeds):
+    train_briefly({"name": "ours"}, seed=7, seeds=2)
+    results = allocenv.evaluate("runs", against="greedy", limit=3, out="tested")
 
-    *_, repeated = [succeeds(*shlex.split(command)[1:]) for command in commands]
+    instance, objective, seed = re.search(
+        r"on (\S+): \D*([\d.]+) for \S+ \(your agent, seed (\d)\)", report_of("tested")
+    ).groups()
 
-    def figures(text):
-        return re.findall(r"\d\.\d+", text.partition("Charts and details")[0])
+    (row,) = (row for row in results.rows if (row.method, row.instance, row.run) == ("ours", instance, int(seed) - 7))
+    assert float(objective) == pytest.approx(row.objective, abs=1e-3)
 
-    assert len(commands) == 3
-    assert figures(repeated) == figures(table)
+
+@pytest.mark.parametrize("fault", ["outdated", "damaged"])
+def test_the_page_names_an_evaluation_that_it_leaves_out(succeeds, fault):
+    train_briefly()
+    succeeds("evaluate", "runs", "--limit", 2, "--against", "greedy")
+    (folder,) = saved_evaluations()
+    if fault == "outdated":
+        train_briefly({"train.total_steps": 2048})
+    else:
+        (folder / "results.json").write_text("{")
+
+    page = report_of(Path("runs").absolute())
+
+    assert f"Skipped: {folder}" in page
+    assert ("has been trained again" in page) == (fault == "outdated")
+    assert "not been evaluated" not in page
+    assert str(Path.cwd()) not in page

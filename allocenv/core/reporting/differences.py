@@ -76,16 +76,17 @@ def format_difference(difference: Interval | float, baseline_cost: float, words:
 
     amount = f"{format_number(size, decimals)}{unit} {format_margin(scale * difference.margin, decimals)}".rstrip()
     mark = NOT_SIGNIFICANT if difference.low <= 0 <= difference.high else ""
-    return f"{amount} {words[0] if difference.mean < 0 else words[1]}{mark}"
+    word = "" if difference.mean == 0 else f" {words[0] if difference.mean < 0 else words[1]}"
+    return f"{amount}{word}{mark}"
 
 
-def format_tie(difference: Interval, baseline_cost: float) -> str:
+def format_tie(difference: Interval, baseline_cost: float, words: tuple[str, str] = JUDGED) -> str:
     """Return the ends of an interval that includes zero, such as `0.2% worse to 0.8% better`."""
     if not math.isfinite(difference.margin):
         return "too few instances"
     if difference.low == difference.high:
         return "equal"
-    return " to ".join(format_difference(end, baseline_cost) for end in (difference.high, difference.low))
+    return " to ".join(format_difference(end, baseline_cost, words) for end in (difference.high, difference.low))
 
 
 def format_objective(cost: float, objective: ObjectiveLabel) -> str:

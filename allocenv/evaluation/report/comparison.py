@@ -10,11 +10,14 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 
 from allocenv.evaluation.analysis.metrics import OBJECTIVE, metric_names
+from allocenv.evaluation.analysis.result_data import COMMANDS
 from allocenv.evaluation.analysis.series import Series
 from allocenv.evaluation.report import curves, series_chart
 from allocenv.evaluation.report.charts import CurveGroup, learning_curves_pdf, to_pdf
-from allocenv.evaluation.report.html import JoinedSection, SavedEvaluation, TuningTrials, render_report
+from allocenv.evaluation.report.html import JoinedSection, SavedEvaluation, render_report
+from allocenv.evaluation.report.searches import ShownSearch
 from allocenv.evaluation.report.validation_table import validation_table
+from allocenv.evaluation.running.repeating import joining_commands
 from allocenv.evaluation.tables.grid import Grid, series_grid, with_their_columns
 from allocenv.evaluation.tables.latex import BETWEEN_TABLES, grid_as_latex, latex_table
 from allocenv.evaluation.tables.overview import print_evaluations
@@ -26,6 +29,7 @@ from allocenv.evaluation.tables.text import (
     print_grid,
     print_table,
 )
+from allocenv.evaluation.tables.trainings import commands_of
 from allocenv.utils.display.console import print_lines, printed_text
 from allocenv.utils.display.escaping import markdown_text
 from allocenv.utils.errors import ArgumentError, UserError
@@ -46,12 +50,13 @@ class Comparison:
 
     evaluations: Sequence[SavedEvaluation]
     curve_groups: Sequence[CurveGroup]
-    searches: Sequence[TuningTrials]
+    searches: Sequence[ShownSearch]
     reference: str | None
     series: Series | None  # the same evaluations, if they are joined by a parameter
     metrics: Sequence[str]  # those that the user has chosen
     details: bool
     remarks: Sequence[str]  # on what was left out
+    options: Sequence[str] = ()  # the words with which the command line asks for these tables
     files: Sequence[Path] = ()  # those that have been written
 
     def __repr__(self) -> str:
@@ -172,9 +177,14 @@ class Comparison:
             if len(self.metrics) == 2:
                 figures[trade_off] = to_pdf(self.trade_off_figure())
                 svgs.insert(0, series_chart.plot_trade_off(*arguments))
-            joined = JoinedSection(self._series_grid(self.series).with_notes(self._series_doubts(self.series)), svgs)
+            grid = self._series_grid(self.series).with_notes(self._series_doubts(self.series))
+            commands = [command for each in self.evaluations for command in commands_of(each.results)]
+            is_repeatable = all(each.results.details.get(COMMANDS) for each in self.evaluations)
+            joined = JoinedSection(grid, svgs, joining_commands(commands, self.options) if is_repeatable else [])
 
-        page = render_report(self.evaluations, self.curve_groups, self.reference, self.searches, self.metrics, joined)
+        page = render_report(
+            self.evaluations, self.curve_groups, self.reference, self.searches, self.metrics, joined, self.remarks
+        )
         return page, figures
 
     def _chosen_grid(self, evaluation: SavedEvaluation) -> Grid | None:

@@ -95,14 +95,15 @@ class Scene:
         return Line(f"{self._name_of(row)}: ends at {self._result_of(row)}", style, times, costs)
 
     def _name_of(self, row: Row) -> str:
-        """Return the name of a row's method, followed by its role."""
-        kind = self.runner.rounds[-1][row.method].kind
+        """Return the name of a row's method, followed by its role and by which of several training runs has played."""
+        method = self.runner.rounds[-1][row.method]
+        kind = method.kind
         if row.method == kind == kinds.PRETRAINED:
             return PRETRAINED_NAME
 
         roles = {self.roles.heuristic: "best heuristic", self.roles.naive: "naive"}
         role = roles.get(row.method, "your agent" if kind == kinds.YOURS else kind)
-        return f"{row.method} ({role})"
+        return f"{row.method} ({role}, {method.run_names[row.run]})" if method.run_names else f"{row.method} ({role})"
 
     def _result_of(self, row: Row) -> str:
         decimals = decimals_beside([other.objective for other in self.rows[1:]], self.rows[0].objective)

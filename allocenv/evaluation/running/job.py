@@ -339,7 +339,9 @@ class EvaluationJob:
                 if runs[0].is_initial
                 else kinds.YOURS
             )
-            methods[name] = Method([episode_solver(agent) for agent in runs], kind, problem=problem)
+            methods[name] = Method(
+                [episode_solver(agent) for agent in runs], kind, problem=problem, run_names=_run_names(runs)
+            )
             if all(gains_from_batches(agent, problem) for agent in runs):
                 methods[name] = replace(methods[name], batch_solvers=[batch_solver(agent) for agent in runs])
 
@@ -348,7 +350,9 @@ class EvaluationJob:
                 candidates = [make_solver[search](agent, problem, size) for agent in runs]
                 solvers = [solver for solver in candidates if solver is not None]
                 if len(solvers) == len(runs):
-                    methods[row] = Method(solvers, kinds.YOURS, np.inf if size else self.seconds, problem)
+                    methods[row] = Method(
+                        solvers, kinds.YOURS, np.inf if size else self.seconds, problem, run_names=_run_names(runs)
+                    )
         return methods
 
     def baselines(self) -> dict[str, Method]:
@@ -421,6 +425,15 @@ def _runs_only_our_code(agent: Agent) -> bool:
 
     is_edited = agent.checkpoint is not None and bool(agent.checkpoint.edited_code)
     return not is_edited and not named_code(flatten_tables(record.config.to_dict()), record.config.problem)
+
+
+def _run_names(runs: Sequence[Agent]) -> list[str]:
+    """Return what tells the runs of a row apart; nothing for a single one."""
+    names = [
+        f"seed {agent.training_record.config.seed}" if agent.training_record else f"run {number}"
+        for number, agent in enumerate(runs, start=1)
+    ]
+    return names if len(runs) > 1 else []
 
 
 def _with_limit(methods: Mapping[str, Method], seconds: float) -> dict[str, Method]:

@@ -6,8 +6,10 @@ from pathlib import Path
 from typing import Any
 
 from allocenv.agents.acting.agent import Agent
+from allocenv.agents.config.catalog import configs_for_problem
 from allocenv.agents.config.commands import program_words
 from allocenv.agents.config.overrides import format_assignments
+from allocenv.agents.files.labels import family_of
 from allocenv.agents.files.runs import CONFIG_FILE, without_seed
 from allocenv.agents.files.training_summary import TrainingSummary
 from allocenv.evaluation.inputs.subjects import Subject
@@ -18,6 +20,7 @@ from allocenv.utils.hashing import checksum
 FOLDER = Path("repeated")
 HASH_DIGITS = 6
 
+_EVALUATE = re.compile(r"allocenv (--\S+ )*evaluate ")
 _NOT_IN_FOLDER_NAME = re.compile(r"[^\w.-]+")
 
 
@@ -40,9 +43,16 @@ def evaluate_command(
         return ""
 
     named_rows = [row for row, runs in agents.items() if any(runs[0] is run for run in subject.runs.values())]
+    labels = {row: row for row in agents}
+    if (reference := options["reference"]) in named_rows:  # a repeated run may get another name by itself
+        named_rows.remove(reference)
+        labels[reference] = reference.replace("=", "_")
+        options = {**options, "reference": labels[reference]}
+        params = params if named_rows else subject.params
+
     words: list[str | Path] = [_folder(agents[row]) for row in named_rows] or [subject.problem_name]
     for row in (row for row in agents if row not in named_rows):
-        words += ["--agent", f"{row}={_folder(agents[row]).as_posix()}"]
+        words += ["--agent", f"{labels[row]}={_folder(agents[row]).as_posix()}"]
 
     for name, value in options.items():
         if value is not None and value is not False:
@@ -60,12 +70,34 @@ def train_commands(
     """Return the commands that train each row's runs into the folder that `evaluate_command` names."""
     commands = []
     for row, by_run in trainings.items():
-        out = command_line("--out", _folder(groups[row]))
+        out = command_line(*_name_option(groups[row][0]), "--out", _folder(groups[row]))
         for agent, training in zip(groups[row], by_run, strict=True):
             assert agent.training_record is not None
             seed = f" --seed {agent.training_record.config.seed}"  # the seeds of a row share one config file
             commands += [f"{each}{seed if CONFIG_FILE in each.split() else ''} {out}" for each in training.commands]
     return commands
+
+
+def joining_commands(commands: Sequence[str], options: Sequence[str]) -> list[str]:
+    """Return the commands of several evaluations, each with an output folder, and a `compare` with these options."""
+    commands = list(dict.fromkeys(commands))
+    parent = FOLDER / f"evaluations-{checksum(repr(commands))[:HASH_DIGITS]}"
+
+    evaluations = [command for command in commands if _EVALUATE.match(command)]
+    return [
+        *(command for command in commands if command not in evaluations),
+        *(f"{command} {command_line('--out', parent / str(number))}" for number, command in enumerate(evaluations, 1)),
+        command_line("allocenv", "compare", parent, *options),
+    ]
+
+
+def _name_option(agent: Agent) -> list[str]:
+    """Return the option that gives a repeated run its name, if the user or a search has chosen that."""
+    assert agent.training_record is not None
+    config = agent.training_record.config
+    name = family_of(agent.name)
+    is_usual = name == config.agent_name or f"{config.problem}/{name}" in configs_for_problem(config.problem)
+    return [] if is_usual or _NOT_IN_FOLDER_NAME.search(name) else ["--set", f"name={name}"]
 
 
 def _folder(runs: Sequence[Agent]) -> Path:

@@ -14,7 +14,7 @@ from allocenv.core.reporting.decimals import decimals_for, format_margin, format
 from allocenv.core.reporting.differences import format_difference, format_tie
 from allocenv.core.reporting.score import Verdict, score_decimals
 from allocenv.evaluation.analysis.result_data import ResultData
-from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, mean_cost, mean_gap, row_gaps
+from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, mean_cost, mean_gap, row_gaps, shown_summaries
 from allocenv.evaluation.tables.trainings import decisions_of
 from allocenv.utils.frozen import computed_once
 
@@ -59,6 +59,12 @@ def checkpoint_remark(results: ResultData, method: str) -> str:
         return ""
     steps = [(checkpoint.step, checkpoint.last_step) for checkpoint in checkpoints]
     return describe_earlier_checkpoints(steps, checkpoints[0].unit)
+
+
+def describe_checkpoints(results: ResultData) -> list[str]:
+    """Return each `checkpoint_remark` as a sentence, for a table whose names have no room for it."""
+    remarks = {each.method: checkpoint_remark(results, each.method) for each in shown_summaries(results)}
+    return [f"{method}: {remark}." for method, remark in remarks.items() if remark]
 
 
 def _count_untrained(checkpoints: Sequence[CheckpointInfo]) -> int:

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from allocenv.core.reporting.decimals import decimals_for, format_number
-from allocenv.core.reporting.differences import NEUTRAL, NOT_SIGNIFICANT, format_difference
+from allocenv.core.reporting.differences import NEUTRAL, NOT_SIGNIFICANT, format_difference, format_tie
 from allocenv.evaluation.analysis.metrics import OBJECTIVE, MetricResult, measure
 from allocenv.evaluation.analysis.result_data import METRIC_LABELS, ResultData
 from allocenv.evaluation.analysis.series import Series
@@ -199,7 +199,10 @@ def _column(results: ResultData, summaries: Sequence[MethodSummary], metric: str
 def _difference(result: MetricResult) -> Difference:
     if result.difference is None or not math.isfinite(result.difference.mean):
         return Difference("")
-    return Difference(format_difference(result.difference, result.reference_value, NEUTRAL))
+
+    text = format_difference(result.difference, result.reference_value, NEUTRAL)
+    tie = format_tie(result.difference, result.reference_value, NEUTRAL) if text.endswith(NOT_SIGNIFICANT) else ""
+    return Difference(text, tie=tie)
 
 
 def _describe_differences(

@@ -12,7 +12,13 @@ from allocenv.evaluation.analysis.summary import (
     shown_summaries,
     summarize,
 )
-from allocenv.evaluation.tables.columns import Cell, checkpoint_remark, main_cells, name_cell, without_constant_columns
+from allocenv.evaluation.tables.columns import (
+    Cell,
+    describe_checkpoints,
+    main_cells,
+    name_cell,
+    without_constant_columns,
+)
 from allocenv.evaluation.tables.grid import METHOD, Grid
 from allocenv.evaluation.tables.sentences import (
     NOT_SIGNIFICANT_SENTENCE,
@@ -86,13 +92,7 @@ def _notes(results: ResultData, reference: str) -> list[str]:
         sentences.append(NOT_SIGNIFICANT_SENTENCE)
     if results.best_known and not all(row.legal for row in results.rows):
         sentences.append(PARTIAL_GAP)
-    return [*sentences, *_earlier_checkpoints(results), *setting_sentences(results)]
-
-
-def _earlier_checkpoints(results: ResultData) -> list[str]:
-    """Return what the other formats add to a name. Here the name may be a paper's label, which stays as it is."""
-    remarks = {each.method: checkpoint_remark(results, each.method) for each in shown_summaries(results)}
-    return [f"{method}: {remark}." for method, remark in remarks.items() if remark]
+    return [*sentences, *describe_checkpoints(results), *setting_sentences(results)]
 
 
 def _cell_text(cell: Cell) -> str:

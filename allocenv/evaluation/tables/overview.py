@@ -22,7 +22,7 @@ from allocenv.evaluation.analysis.summary import (
     heuristic_of,
     summarize,
 )
-from allocenv.evaluation.tables.columns import NO_VALUE, difference_of, name_cell
+from allocenv.evaluation.tables.columns import NO_VALUE, describe_checkpoints, difference_of, remarks_on
 from allocenv.evaluation.tables.sentences import (
     NOT_SIGNIFICANT_SENTENCE,
     describe_coverage,
@@ -35,7 +35,8 @@ from allocenv.utils.display.escaping import markdown_text
 from allocenv.utils.display.spelling import shortest_names
 
 TEXT_COLUMNS = ("problem", "objective", "agent")
-DISPENSABLE_COLUMNS = ("naive", "pretrained", "heuristic")  # in this order, they give way if the table would wrap
+# In this order, they give way if the table would wrap.
+DISPENSABLE_COLUMNS = ("naive", "pretrained", "heuristic", "vs. naive")
 
 
 class OverviewRow(NamedTuple):
@@ -65,7 +66,10 @@ class OverviewRow(NamedTuple):
     @property
     def agent_name(self) -> str:
         """The agent's name, with its number of seeds and anything that went wrong."""
-        name = name_cell(self.agent, self.results, self.results.warnings.get(self.agent.method)).text
+        method, n_runs = self.agent.method, self.agent.n_runs
+        faults = remarks_on(self.agent, self.results, self.results.warnings.get(method), is_plain=True)
+        parts = [f"{n_runs} seeds", *faults] if n_runs > 1 else faults
+        name = f"{method} ({', '.join(parts)})" if parts else method
         return f"{kinds.PRETRAINED} {name}" if self.agent.kind == kinds.PRETRAINED != self.agent.method else name
 
 
@@ -279,6 +283,6 @@ def remarks(evaluations: Sequence[ResultData]) -> list[str]:
     """Return how the trainings differ, the cautions on the table's rows and all warnings, each after its problem."""
     lines = []
     for label, results in zip(problem_labels(evaluations), evaluations, strict=True):
-        trainings = [*describe_lengths(results), *describe_differences(results)]
+        trainings = [*describe_lengths(results), *describe_differences(results), *describe_checkpoints(results)]
         lines += [f"{label} | {sentence}" for sentence in (*trainings, *doubts(results))]
     return lines

@@ -1,15 +1,18 @@
 """The table of several evaluations, and what an agent does differently from the rule."""
 
+import io
 from dataclasses import replace
 
 import numpy as np
 import pytest
+from rich.console import Console
 
+from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.core.instances.origin import REAL, SUPPLIED, SYNTHETIC
 from allocenv.core.reporting.rows import Row
 from allocenv.evaluation.analysis.behaviour import compare_behaviour
 from allocenv.evaluation.results import Results, ResultsByProblem
-from allocenv.evaluation.tables.overview import overview_of_all
+from allocenv.evaluation.tables.overview import overview_of_all, print_evaluations
 from allocenv.utils.notes import Note, Weight
 
 KINDS = {"mine": "yours", "greedy": "naive", "two_stage": "pretrained", "planner": "planner"}
@@ -89,6 +92,25 @@ def test_the_naive_baselines_value_gives_way_to_a_row_that_would_wrap():
     row = lines_of(together(results))[2]
 
     assert row == "storage value per unit of tokens ↑ 2.000 2.010 101.0% better 0.5% ± 6.4 better* 2.020"
+
+
+@pytest.mark.parametrize("width", [80, 100])
+def test_no_row_wraps_beside_long_names_and_an_earlier_checkpoint(width):
+    costs = {"greedy": [-1, -1], "rule": [-2, -2], "mine": [-2, -2.3], "maskable_ppo": [-1.5, -1.7]}
+    results = replace(
+        results_of("storage", **costs),
+        objective="value per 100 rollouts",
+        higher_is_better=True,
+        kinds=KINDS | {"maskable_ppo": "yours"},
+        checkpoints={"mine": (CheckpointInfo(True, 14_400, 25_600, 25_600),)},
+    )
+    console = Console(file=io.StringIO(), width=width)
+
+    print_evaluations(console, [results, VM])
+
+    table, _, below = console.file.getvalue().partition("\n\n")
+    assert len(table.splitlines()) == 2 + 3
+    assert "storage | mine: checkpoint at 14,400 of 25,600 steps." in below
 
 
 def test_a_problem_shows_its_parameters_only_if_it_has_several_settings():

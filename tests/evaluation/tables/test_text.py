@@ -268,14 +268,14 @@ def test_equal_methods_rarely_get_a_verdict(n_instances, n_seeds, n_runs):
     [
         (
             CheckpointInfo(True, 2000, 4096, 4000),
-            "mine (at 1,000 of 2,048 decisions)",
+            "mine (checkpoint at 1,000 of 2,048 decisions)",
             "the best checkpoint of mine (after 1,000 decisions)",
             [],
         ),
         (CheckpointInfo(False, 4096, 4096, 4000), "mine", "the last checkpoint of mine (after 2,048 decisions)", []),
         (
             CheckpointInfo(False, 1000, 2000, 4000),
-            "mine (at 500 of 1,000 decisions, unfinished)",
+            "mine (checkpoint at 500 of 1,000 decisions, unfinished)",
             "a checkpoint of mine (after 500 decisions)",
             ["unfinished, at 1,000 of 2,000 decisions"],
         ),
@@ -297,11 +297,11 @@ def test_a_note_names_an_agents_checkpoint(checkpoint, name, note, warnings):
     results = replace(SCORED, checkpoints={"mine": (replace(checkpoint, unit=StepUnit(DECISIONS, 0.5)),)})
 
     assert f"The table shows {note}." in markdown_table(results)
-    plain_name = re.sub(r"at [\d,]+ of [\d,]+ decisions(, )?", "", name).removesuffix(
+    plain_name = re.sub(r"checkpoint at [\d,]+ of [\d,]+ decisions(, )?", "", name).removesuffix(
         " ()"
     )  # a note has the checkpoint
     assert f"\n{plain_name} & " in latex_table(results)
-    assert ("mine: at" in latex_table(results)) == (plain_name != name)
+    assert ("mine: checkpoint at" in latex_table(results)) == (plain_name != name)
     assert f"| {name} | yours | 1.12" in markdown_table(results)
     assert words_of(results).count("Warning: mine") == len(warnings)
     assert all(warning in words_of(results) for warning in warnings)
