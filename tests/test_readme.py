@@ -85,7 +85,7 @@ def test_a_stored_result_rests_on_todays_environments_and_weights(name):
     assert basis.changes_since(name) == [], "measure it again, as benchmarks/README.md describes"
 
 
-def test_an_old_id_or_other_weights_make_a_result_stale(tmp_path, monkeypatch):
+def test_an_old_id_other_weights_or_a_new_heuristic_make_a_result_stale(tmp_path, monkeypatch):
     file = tmp_path / "basis.json"
     file.write_text("{}")
     monkeypatch.setattr(basis, "BASIS_FILE", file)
@@ -98,6 +98,10 @@ def test_an_old_id_or_other_weights_make_a_result_stale(tmp_path, monkeypatch):
     stored["weights"]["storage_migration"] = "0" * 16
     file.write_text(json.dumps({"result": stored}))
     assert basis.changes_since("result") == ["StorageMigration-v0", "storage_migration"]
+
+    basis.record_basis("result", "vm")
+    file.write_text(file.read_text().replace(" shortest_drain", ""))  # it plays only with another objective
+    assert basis.changes_since("result") == ["shortest_drain"]
 
 
 @pytest.mark.slow

@@ -48,7 +48,6 @@ BLOCKS: dict[str, Callable[[], str]] = {
         {"vmr2l": ["vmr2l"], "planner": ["planner"]},
     ),
     "vm-objectives": partial(vm_objectives.table, min_instances=10),
-    "vm-empty": partial(by_method, "google-empty", ["greedy", "planner"]),
     "energy": partial(by_method, "energy.json", ["two_stage", "look_ahead", "random"], with_command=False),
     "vm-changing": changing.table,
     "storage-placement": partial(

@@ -40,7 +40,6 @@ STORAGE_SEEDS = {"seed": 64455, "seeds": 3}
 
 EVALUATIONS = {
     "google-chunks": Evaluation("vm", "google", "naive,heuristic,pretrained,planner"),
-    "google-empty": Evaluation("vm", "google", "naive,heuristic,planner", {"objective": "empty"}, usual_rule="greedy"),
     "hosting-placement": Evaluation("storage", "hosting", STORAGE_METHODS, seeds=STORAGE_SEEDS),
     "hosting-migration": Evaluation(
         "storage/migration", "hosting", STORAGE_METHODS, usual_rule="heat", seeds=STORAGE_SEEDS
