@@ -56,7 +56,7 @@ NAVIGATION = {
     "How-to guides": [
         *pages("how_to", "train", "monitor", "load", "evaluate", "change_one_thing"),
         *pages("how_to", "benchmark", "benchmark_files", "recorded_data", "second_cost", "fast_problems"),
-        *pages("how_to", "ray", "upgrade"),
+        *pages("how_to", "ray", "upgrade", "troubleshooting"),
     ],
     "Results": [
         "docs/results/README",

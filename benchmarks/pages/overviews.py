@@ -68,7 +68,12 @@ def examples_table() -> str:
     """Return the results of the worked examples on their public test sets."""
     stored = json.loads(examples.RESULTS_FILE.read_text(encoding="utf-8"))
     headers = ["test set", "published", "best short heuristic", "our agent"]
-    table = markdown_grid(headers, [[row[header] for header in headers] for row in stored])
+    with_agent = [[row[header] for header in headers] for row in stored if row["runs"]]
+    without_agent = [[row[header] for header in headers[:-1]] for row in stored if not row["runs"]]
+
+    table = markdown_grid(headers, with_agent)
+    if without_agent:
+        table += "\n\n" + markdown_grid(headers[:-1], without_agent)
 
     seeds = sorted({run.rpartition("seed")[2] for row in stored for run in row["runs"]})
     return f"{table}\n\n`python -m benchmarks.learning.examples`; trained with `--seed` {', '.join(seeds)}.\n"
