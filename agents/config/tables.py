@@ -35,7 +35,7 @@ def read_table[T](table: Mapping[str, Any], table_class: type[T], source: str, t
         ConfigError: a key is unknown, or a value has the wrong type or is out of range.
     """
     validate_keys(table, table_class, source, table_name)
-    checked = read_value(dict(table), _reading_class(table_class), source, table_name)
+    checked = read_value(dict(table), _reading_class(table_class), source, table_name)  # type: ignore[arg-type]
     result: T = checked.result
     return result
 

@@ -12,6 +12,7 @@ import warnings
 from collections.abc import Iterator
 from functools import lru_cache
 from types import CodeType, FunctionType
+from weakref import WeakKeyDictionary
 
 from allocenv.utils.hashing import checksum
 
@@ -19,7 +20,8 @@ type _Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 
 _IGNORED_FIELDS = ("annotation", "returns", "type_params", "type_comment", "ctx")
 
-_checksums: dict[CodeType, str] = {}  # the script may be edited later, and a worker has no notebook's cells
+# The script may be edited later, and a worker has no notebook's cells.
+_checksums = WeakKeyDictionary[FunctionType, str]()
 
 
 def code_checksum(function: FunctionType) -> str:
@@ -28,16 +30,17 @@ def code_checksum(function: FunctionType) -> str:
     It is that of the bytecode if there is no source, as after `exec`, or if the function's source has been edited since
     it was run.
     """
-    code = function.__code__
-    if code not in _checksums:
+    if function not in _checksums:
         definition = _find_definition(function)
-        _checksums[code] = checksum(ascii(_bytecode(code) if definition is None else _syntax(definition)))
-    return _checksums[code]
+        _checksums[function] = checksum(
+            ascii(_bytecode(function.__code__) if definition is None else _syntax(definition))
+        )
+    return _checksums[function]
 
 
 def adopt_checksum(function: FunctionType, code_hash: str) -> None:
     """Give a function that has come from another process the `code_checksum` that it has there."""
-    _checksums[function.__code__] = code_hash
+    _checksums[function] = code_hash
 
 
 def nested_code(code: CodeType) -> Iterator[CodeType]:

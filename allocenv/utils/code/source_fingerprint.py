@@ -12,6 +12,7 @@ from dataclasses import MISSING, dataclass, field, fields, is_dataclass
 from datetime import date, time, timedelta
 from enum import Enum
 from functools import cached_property, partial, partialmethod
+from itertools import pairwise
 from numbers import Number
 from operator import attrgetter, itemgetter, methodcaller
 from pathlib import PurePath
@@ -67,9 +68,19 @@ class _Names:
         writes = {_start_of(step) for step in steps if step.opname == "STORE_SUBSCR" or _is_mutator(step)}
         targets = [step for step in steps if _start_of(step) in writes]
         self.written_globals.update(step.argval for step in targets if step.opname == "LOAD_GLOBAL")
-        if code.co_name not in ("__init__", "__post_init__"):
-            self.written_attributes.update(step.argval for step in targets if step.opname == "LOAD_ATTR")
-            self.written_attributes.update(step.argval for step in steps if step.opname == "STORE_ATTR")
+        if code.co_name in ("__init__", "__post_init__"):
+            return
+
+        # An argument such as the state is another object, though its attributes may have the same names.
+        owners = {_start_of(step) for step in steps if step.opname == "LOAD_GLOBAL" or step.argval == "self"}
+        owners |= {_start_of(after) for step, after in pairwise(steps) if _loads_two_ending_in_self(step)}
+        stores = [step for step in steps if step.opname == "STORE_ATTR"]
+        stores += [step for step in targets if step.opname == "LOAD_ATTR"]
+        self.written_attributes.update(step.argval for step in stores if _start_of(step) in owners)
+
+
+def _loads_two_ending_in_self(step: dis.Instruction) -> bool:
+    return "LOAD_FAST" in step.opname and isinstance(step.argval, tuple) and step.argval[-1] == "self"
 
 
 def _is_mutator(step: dis.Instruction) -> bool:
@@ -185,7 +196,8 @@ class _Walk:
             self.names.add(code)
 
         names = {step.argval for step in steps if step.opname in ("LOAD_GLOBAL", "LOAD_NAME")}
-        names -= {"__file__", *self._known.written_globals}
+        written = {name for name in self._known.written_globals if _is_data(function.__globals__.get(name))}
+        names -= {"__file__", *written}
         used_globals = [(name, function.__globals__[name]) for name in sorted(names & function.__globals__.keys())]
         attributes = [entry for entry in vars(function).items() if not entry[0].startswith("__")]
         parts = (function.__defaults__, function.__kwdefaults__, *_closure_of(function), *used_globals, *attributes)
@@ -264,6 +276,10 @@ def _text_of(value: object) -> str:
     if isinstance(value, np.ufunc):
         return value.__name__
     return repr(value) if isinstance(value, _TOLD_BY_TEXT) else ""
+
+
+def _is_data(value: object) -> bool:
+    return not (callable(value) or isinstance(value, ModuleType))
 
 
 def _is_instance(value: object, library: str, class_name: str) -> bool:

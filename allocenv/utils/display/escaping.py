@@ -90,8 +90,8 @@ def unknown_to_pdflatex(latex: str) -> str:
     """Return the characters in LaTeX code that pdfLaTeX cannot set without a further package, once each."""
 
     def is_known(character: str) -> bool:
-        letter, *accents = unicodedata.normalize("NFD", character)
-        is_latin = character < "\u0180" and letter.isascii() and _ACCENTS.issuperset(accents)
+        parts = unicodedata.normalize("NFD", character)
+        is_latin = character < "\u0180" and parts[0].isascii() and _ACCENTS.issuperset(parts[1:])
         return is_latin or character in _KNOWN_TO_PDFLATEX
 
     return "".join(character for character in dict.fromkeys(latex) if not is_known(character))

@@ -212,3 +212,10 @@ def test_a_hash_sign_within_an_f_string_begins_no_comment():
         return scan(f'bar = f"{{"#" * n}}" * {factor}  # {remark}\n'.encode()).checksum
 
     assert checksum(2, "one") == checksum(2, "other") != checksum(3, "one")
+
+
+@pytest.mark.parametrize("write", ["x.base = 0", "x.base[0] += 1", "Tariff.append(x)"])
+def test_a_write_to_another_object_hides_no_edit(write):
+    text = SCRIPT.replace("CALLS.append(x)", write)
+
+    assert source_fingerprint(run(text.replace("Tariff(7)", "Tariff(70)"))) != source_fingerprint(run(text))
