@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 
 import pytest
 
@@ -54,6 +54,7 @@ class Typed(allocenv.PROBLEMS["budget"]):
     pair: Pair[float] = (0.0, 0.0)
     tree: Tree = 0
     sequence: Sequence[int] = ()
+    either: tuple[str, ...] | Sequence[Any] = ()
     missing: Tensor | None = None
     missing_within: tuple[Tensor, ...] = ()
     missing_alias: Missing = None
@@ -69,6 +70,7 @@ class Typed(allocenv.PROBLEMS["budget"]):
         ("pair", [1, 2], (1.0, 2.0)),
         ("tree", [1, [2]], [1, [2]]),
         ("sequence", [1, 2], (1, 2)),
+        ("either", ["a"], ("a",)),
         ("missing", 0.5, 0.5),
         ("missing_within", [1, 2], (1, 2)),
         ("missing_alias", "text", "text"),
