@@ -112,7 +112,9 @@ def test_a_plan_is_legal_on_the_whole_cluster_and_no_worse_than_its_start(
     moves = moves_of(problem, solution.actions)
     places = reference.replay(cluster, moves)
     assert len(moves) <= max_moves
-    assert solution.objective == pytest.approx(reference.objective(cluster, problem.compiled_objective, places))
+    unit = reference.reward_unit(cluster, problem.compiled_objective)
+    price = unit * move_price * sum(float(cluster.cost[vm]) for vm, _, _ in moves)
+    assert solution.objective == pytest.approx(reference.objective(cluster, problem.compiled_objective, places) + price)
     if move_price == 0:
         assert (
             solution.objective
