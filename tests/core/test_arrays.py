@@ -35,7 +35,7 @@ def test_types_are_read_from_either_definition_of_ndarray(is_alias):
     Scalar = TypeVar("Scalar")
     NDArray = np.ndarray[Any, np.dtype[Scalar]]
     if is_alias:
-        type NDArray[Scalar] = NDArray
+        type NDArray[Scalar] = np.ndarray[Any, np.dtype[Scalar]]
 
     class Pair(NamedTuple):
         counts: Annotated[NDArray[np.int32], "B"]
