@@ -6,7 +6,7 @@ problem has the type `Any` here.
 """
 
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import wraps
 from inspect import getattr_static
 from typing import Any
@@ -29,6 +29,29 @@ FEATURE_HOOKS = {
 NO_FEATURES = FeatureNames(slots=(), bins=(), context=(), placements=())
 
 type _Method = Callable[..., None]
+
+
+def validate_not_hidden(problem_class: type, hooks: Iterable[str], default_owner: type) -> None:
+    """Raise UserError if the order of the base classes keeps one of a user's hooks from being called.
+
+    Args:
+        problem_class: a class that is being defined.
+        hooks: the names of the hooks.
+        default_owner: our class with their defaults.
+    """
+    for hook in hooks:
+        first, *hidden = (base for base in problem_class.__mro__ if hook in vars(base))
+        if first is default_owner and hidden:
+            advice = f"Name {hidden[0].__name__} first among the bases of {problem_class.__name__}"
+            raise UserError(f"{hidden[0].__name__}.{hook}: nothing calls this method. {advice}.")
+
+        # Of two problems that a class combines, neither is meant to replace the other's hook.
+        others = [base for base in hidden if base not in first.__mro__]
+        calls_super = hook in getattr(getattr(vars(first)[hook], "__code__", None), "co_names", ())
+        if others and issubclass(first, default_owner) and not calls_super:
+            reason = f"nothing calls this method, since {first.__name__} has one too"
+            advice = f"Define `{hook}` in {problem_class.__name__}, and combine the two there"
+            raise UserError(f"{others[0].__name__}.{hook}: {reason}. {advice}.")
 
 
 def apply_reward_hook(problem_class: Any) -> None:

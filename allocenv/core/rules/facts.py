@@ -6,6 +6,9 @@ from typing import Any, get_args, get_type_hints
 import numpy as np
 
 from allocenv.utils.display.spelling import did_you_mean
+from allocenv.utils.errors import UserError
+
+MEMORY_ADVICE = "To remember something, return it from `own_data`, and update it in `next_data`"
 
 
 class Facts:
@@ -15,17 +18,24 @@ class Facts:
         names_read: the names that have been asked for so far.
     """
 
+    names_read: set[str]
+
     def __init__(self, values: Mapping[str, Any]) -> None:
-        self._values = values
-        self.names_read: set[str] = set()
+        attributes = self.__dict__
+        attributes["_values"] = values
+        attributes["names_read"] = set()
 
     def __getattr__(self, name: str) -> Any:
-        values = vars(self).get("_values", {})  # a copy asks for attributes before it has any
+        values = self.__dict__.get("_values", {})  # a copy asks for attributes before it has any
         if name not in values:
-            raise AttributeError(f"`s` has no `{name}`{did_you_mean(name, values)}. It has {', '.join(values)}.")
+            message = f"`s` has no `{name}`{did_you_mean(name, values)}. It has {', '.join(values)}."
+            raise AttributeError(message, name=name)
 
         self.names_read.add(name)
         return values[name]
+
+    def __setattr__(self, name: str, value: object) -> None:
+        raise UserError(f"`s.{name}` cannot be assigned. {MEMORY_ADVICE}.")
 
     def __dir__(self) -> list[str]:
         return list(self._values)
@@ -39,7 +49,7 @@ class Facts:
     def imagine(self, **changes: Any) -> Facts:
         """Return the facts of a state that differs in these values. Both record their reads in the same set."""
         imagined = Facts({**self._values, **changes})
-        imagined.names_read = self.names_read
+        vars(imagined)["names_read"] = self.names_read
         return imagined
 
 

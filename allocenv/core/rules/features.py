@@ -26,7 +26,7 @@ def gains_of(problem: Any, state: RuledState, row: int) -> Gains | None:
 
 def rule_features(problem: Any, key: str, obs: Mapping[str, Array], state: RuledState, row: int) -> dict[str, Array]:
     """Return the columns that an array of the observation gets: the gains, and the user's data on items and places."""
-    gains = gains_of(problem, state, row)
+    gains = _shown_gains(problem, state, row)
     features: dict[str, Array] = {}
 
     if key == "slots":
@@ -56,13 +56,21 @@ def option_features(problem: Any, graph: Graph, state: RuledState) -> FloatArray
 
     column = np.full(len(graph.choices.slots), -np.inf, np.float32)
     for row in range(graph.n_rows):
-        if gains := gains_of(problem, state, row):
+        if gains := _shown_gains(problem, state, row):
             options = np.flatnonzero((option_rows == row) & (slots < len(gains.best)))
             places = graph.options.placements[options] // problem.sizes.variants
             np.maximum.at(column, graph.options.nodes[options], _regrets(gains, slots[options], places))
 
     features: FloatArray = np.nan_to_num(column, neginf=0.0)[:, None]
     return features
+
+
+def _shown_gains(problem: Any, state: RuledState, row: int) -> Gains | None:
+    """Return the gains as an agent sees them: zeros, if the estimates would leave out a part of the cost."""
+    gains = gains_of(problem, state, row)
+    if gains is None or gains.is_complete:
+        return gains
+    return gains._replace(**{name: np.zeros_like(getattr(gains, name)) for name in ("leaving", "arriving", "best")})
 
 
 def _own_data(problem: Any, state: RuledState, row: int, key: str, axis: int) -> dict[str, Array]:

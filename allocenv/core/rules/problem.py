@@ -1,6 +1,8 @@
 """The base class of the problems whose subclasses may change the rules, with the hooks that users override."""
 
 from collections.abc import Mapping
+from dataclasses import fields
+from functools import cached_property
 from inspect import getattr_static
 from typing import Any, ClassVar
 
@@ -9,7 +11,7 @@ from numpy.typing import ArrayLike
 
 from allocenv.core.graph.graph import Graph
 from allocenv.core.problem.base import InstanceT, Problem, StateT
-from allocenv.core.problem.hooks import apply_feature_hooks
+from allocenv.core.problem.hooks import apply_feature_hooks, validate_not_hidden
 from allocenv.core.problem.subclasses import OBJECTIVE_NAMES, RULE_HOOKS
 from allocenv.core.problem.transition import EpisodeState
 from allocenv.core.rules import features
@@ -26,7 +28,7 @@ _HOOKED_MEMBERS = {"shapes_reward": ("step",), "adds_features": ("observe", "pla
 
 
 class ProblemWithRules(Problem[StateT, InstanceT]):
-    """A problem whose subclasses may forbid pairs, add a cost, replace the objective, and add metrics.
+    """A problem whose subclasses may forbid pairs, add a cost, replace the objective, and add metrics and data.
 
     Each hook gets `s`, the facts of one episode, which `allocenv list PROBLEM --details` describes. It must depend only
     on these and on the problem's parameters.
@@ -36,6 +38,7 @@ class ProblemWithRules(Problem[StateT, InstanceT]):
     rule_support: ClassVar[RuleSupport]
 
     def __init_subclass__(cls, **kwargs: Any) -> None:
+        validate_not_hidden(cls, RULE_HOOKS, ProblemWithRules)
         hooks = {name for name in RULE_HOOKS if getattr(cls, name) is not getattr(ProblemWithRules, name)}
         if hooks:
             cls._apply_rules(hooks)
@@ -91,6 +94,17 @@ class ProblemWithRules(Problem[StateT, InstanceT]):
         """
         return {}
 
+    def next_data(self, before: Facts, s: Facts, /) -> Mapping[str, ArrayLike]:
+        """Return new values for arrays of `own_data`, such as a battery's charge. It is called after each legal step.
+
+        The other hooks then see the new values. An array keeps its shape, and one that is left out stays as it is.
+
+        Args:
+            before: the state before the step.
+            s: the state after it, still with the old values.
+        """
+        return {}
+
     def facts(self, state: EpisodeState, /) -> Facts:
         """Return the `s` of the state that `shape_reward` or a method for extra features has got.
 
@@ -99,7 +113,18 @@ class ProblemWithRules(Problem[StateT, InstanceT]):
         """
         if not self.has_rule_hooks:
             raise UserError(f"{type(self).__name__}.facts: it works only with one of {', '.join(RULE_HOOKS)}.")
-        return ruling_of(self, *state.origin).facts
+        batch_state, row = state.origin
+        proposals = self.rule_support.read_proposals(self, batch_state.built_in, row)
+        return Facts(ruling_of(self, batch_state, row).values | proposals)
+
+    @cached_property
+    def without_hooks(self) -> ProblemWithRules[Any, Any]:
+        """The built-in problem with the same parameters, on which the built-in methods make their plans."""
+        built_in_class: Any = self.rule_base()
+        problem: ProblemWithRules[Any, Any] = built_in_class(
+            **{field.name: getattr(self, field.name) for field in fields(built_in_class)}
+        )
+        return problem
 
     # What the rules do to observations
 
@@ -139,10 +164,11 @@ class ProblemWithRules(Problem[StateT, InstanceT]):
 
         is_new_cost = "added_cost" in hooks and not cls.changes_objective
         cls.has_constraint = "forbidden" in hooks
+        cls.has_memory = "next_data" in hooks
         cls.has_own_objective = "own_objective" in hooks
         if not hooks.isdisjoint(["added_cost", "own_objective"]):
             cls.changes_objective = True  # only ever set, so that no other base class hides it
-        cls.changes_rules = cls.has_constraint or cls.changes_objective
+        cls.changes_rules = cls.has_constraint or cls.changes_objective or cls.has_memory
 
         if cls.has_own_objective:
             cls._name_own_objective()

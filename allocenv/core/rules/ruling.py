@@ -6,17 +6,24 @@ copies of a row share the answers. A problem has the type `Any` here, because `p
 
 import io
 import math
+import traceback
 from collections.abc import Mapping
 from functools import cached_property
 from typing import Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core.rules.facts import Facts, freeze
+from allocenv.core.rules.facts import MEMORY_ADVICE, Facts, freeze
 from allocenv.core.rules.support import EpisodeData, Gains
 from allocenv.core.types import Array, BoolArray, Instance, State
 from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import fingerprint
+
+BUILT_IN_OBJECTIVE = "built_in_objective"  # the metric that it becomes under another objective
+
+
+class HookError(UserError):
+    """A user's hook is at fault. The message begins with its name."""
 
 
 class RuledState(NamedTuple):
@@ -36,19 +43,20 @@ class Ruling:
         self.data = data
         self.problem: Any = None  # until the state has been read
         self._gains: tuple[Gains | None] | None = None
+        self._cost_for_reward: float | None = None
 
     def __reduce__(self) -> tuple[type, tuple[EpisodeData]]:
         return Ruling, (self.data,)  # all else follows from the state
 
-    def read(self, problem: Any, state: State, row: int) -> None:
-        """Take the facts from a row of the built-in state."""
-        record = problem.rule_support.read(problem, state, row, self.data)
-        values = record._asdict() | {name: array for name, array in self.data.items() if not name.startswith("_")}
+    def read(self, problem: Any, record: Any) -> Ruling:
+        """Take the facts from the result of `RuleSupport.read`, and return the ruling itself."""
+        values = record._asdict() | {name: array for name, array in self.data.items() if name[0] != "_"}
         freeze(values)
 
         self.values: dict[str, Any] = values
         self.shape: tuple[int, int] = problem.rule_support.shape(record)
         self.problem = problem
+        return self
 
     @property
     def facts(self) -> Facts:
@@ -62,7 +70,7 @@ class Ruling:
         if not self.problem.has_constraint:
             return pairs
 
-        result = np.asarray(self.problem.forbidden(self.facts))
+        result = np.asarray(self._call("forbidden", self.facts))
         fits = result.ndim == 2 and all(n in (1, full) for n, full in zip(result.shape, self.shape, strict=True))
         if result.dtype != np.bool_ or not fits:
             axes = ", ".join(self.problem.rule_support.axes)
@@ -70,19 +78,37 @@ class Ruling:
             raise self._error("forbidden", expected, f"{result.dtype} of the shape {result.shape}")
 
         pairs[:] = result
+        if expected := self.problem.rule_support.unmet_by(pairs):
+            raise self._error("forbidden", expected, "True")
         return pairs
 
     @cached_property
     def cost(self) -> float:
         """The user's objective or added cost, with the sign at which lower is better."""
-        cost = float(self.cost_parts(self.facts).sum())
+        return self._total_cost(self.facts)
+
+    def cost_for_reward(self, state: State, row: int) -> float:
+        """Return the cost whose decrease is rewarded, given the built-in state; see `RuleSupport.foresight`."""
+        if self._cost_for_reward is None:
+            foresight = self.problem.rule_support.foresight(state, row, self.values)
+            self._cost_for_reward = self._total_cost(self.facts.imagine(**foresight)) if foresight else self.cost
+        return self._cost_for_reward
+
+    def objective(self, built_in_cost: float) -> float:
+        """Return the problem's whole cost."""
+        if self.problem.has_own_objective:
+            return self.cost
+        return built_in_cost + self.cost if self.problem.changes_objective else built_in_cost
+
+    def _total_cost(self, facts: Facts) -> float:
+        cost = float(self.cost_parts(facts).sum())
         if not math.isfinite(cost):
             raise self._error(self._cost_hook, "finite numbers", f"a sum of {cost}")
         return cost
 
     def cost_parts(self, facts: Facts) -> Array:
         """Return that cost for these or for imagined facts: one number, or one for each place."""
-        result = getattr(self.problem, self._cost_hook)(facts)
+        result = self._call(self._cost_hook, facts)
         parts = np.asarray(result)
         if parts.dtype.kind not in "biuf" or parts.shape not in ((), self.shape[1:]):
             expected = f"one number, or one for each of the {self.shape[1]} {self.problem.rule_support.axes[1]}"
@@ -99,10 +125,21 @@ class Ruling:
             self._gains = (support.gains(self.problem, state, row, self.facts, self.cost_parts, self.forbidden),)
         return self._gains[0]
 
+    def metrics(self, built_in_metrics: Mapping[str, float], built_in_cost: float) -> dict[str, float]:
+        """Return all metrics of the problem."""
+        metrics = dict(built_in_metrics)
+        if self.problem.changes_objective:
+            metrics.pop("gain", None)  # it would be taken for a gain in the user's objective
+            metrics["objective"] = self.objective(built_in_cost)
+            metrics[BUILT_IN_OBJECTIVE] = 0.0 - built_in_cost if self.problem.rule_base().maximises else built_in_cost
+
+        if taken := sorted(self._users_metrics.keys() & metrics.keys()):
+            raise HookError(f"{self._name('own_metrics')}: the problem has a metric {taken[0]!r}. Choose another name.")
+        return metrics | self._users_metrics
+
     @cached_property
-    def metrics(self) -> dict[str, float]:
-        """The user's metrics."""
-        metrics = self.problem.own_metrics(self.facts)
+    def _users_metrics(self) -> dict[str, float]:
+        metrics = self._call("own_metrics", self.facts)
         if not isinstance(metrics, Mapping):
             raise self._error("own_metrics", "a dictionary with a number for each name", type(metrics).__name__)
 
@@ -112,40 +149,99 @@ class Ruling:
                 raise self._error("own_metrics", "one number for each name", f"{found} as {name!r}")
         return {name: float(value) for name, value in metrics.items()}
 
-    def with_own_data(self, instance: Instance) -> Ruling:
-        """Return the ruling of an episode's first state, with the user's data for its instance."""
+    def add_own_data(self, instance: Instance) -> None:
+        """Add the user's data for the instance. Call this on an episode's first ruling, before anything else."""
         seed = int(fingerprint(self.problem.rule_support.identity(instance)), 16)
-        own_data = self.problem.own_data(self.facts, np.random.default_rng(seed))
-        if not isinstance(own_data, Mapping):
-            raise self._error("own_data", "a dictionary with an array for each name", type(own_data).__name__)
-        return Ruling({**self.data, **{name: self._as_array(name, values) for name, values in own_data.items()}})
+        arrays = self._as_arrays("own_data", self._call("own_data", self.facts, np.random.default_rng(seed)))
 
-    def _as_array(self, name: object, values: Any) -> Array:
-        is_name = isinstance(name, str) and name.isidentifier() and not name.startswith("_")
-        if not is_name or name in self.values or hasattr(Facts({}), str(name)):
-            raise self._error("own_data", "names that can follow `s.`, and that `s` does not have yet", repr(name))
+        for name in arrays:
+            is_name = isinstance(name, str) and name.isidentifier() and not name.startswith("_")
+            is_taken = name in self.values or name in self.problem.rule_support.proposal_facts
+            if not is_name or is_taken or hasattr(Facts({}), name):
+                raise self._error("own_data", "names that can follow `s.`, and that `s` does not have yet", repr(name))
+        self._update(arrays)
 
-        array = np.array(values)
-        if array.dtype == object:  # as pandas keeps text
-            array = np.array(array.tolist())
-        if array.dtype.kind not in "biufU":
-            raise self._error("own_data", f"an array of numbers, booleans or strings as {name!r}", "other objects")
-        return array
+    def apply_next_data(self, before: Ruling) -> None:
+        """Update the user's data for the step that has led here. Call this before anything else."""
+        arrays = self._as_arrays("next_data", self._call("next_data", before.facts, self.facts))
+
+        for name, array in arrays.items():
+            old = self.data.get(name)
+            if old is None or name[0] == "_":
+                raise self._error("next_data", "names that `own_data` has returned", repr(name))
+            if array.shape != old.shape:
+                raise self._error("next_data", f"the shape {old.shape} of `own_data` as {name!r}", str(array.shape))
+        self._update(arrays)
+
+    def _update(self, arrays: dict[str, Array]) -> None:
+        self.data = {**self.data, **arrays}  # other rulings and earlier facts share the old dictionaries
+        self.values = self.values | arrays
+
+    def _as_arrays(self, hook: str, result: object) -> dict[str, Array]:
+        """Return read-only copies of the data that a hook has returned."""
+        if not isinstance(result, dict | Mapping):  # the first test is much faster
+            raise self._error(hook, "a dictionary with an array for each name", type(result).__name__)
+
+        arrays = {}
+        for name, values in result.items():
+            array = np.array(values)
+            if array.dtype.kind == "O":  # as pandas keeps text
+                array = np.array(array.tolist())
+
+            kind = array.dtype.kind
+            if kind not in "biufU":
+                raise self._error(hook, f"an array of numbers, booleans or strings as {name!r}", "other objects")
+            if kind in "fU" and _has_nan(array if kind == "f" else np.array(values, object)):
+                advice = "Look for a name that your file lacks, or for 0 / 0"
+                raise self._error(hook, f"a value for each entry of {name!r}", f"NaN. {advice}")
+
+            array.setflags(write=False)
+            arrays[name] = array
+        return arrays
+
+    def _call(self, hook: str, *arguments: object) -> Any:
+        """Call a hook. The mistakes that it can make with `s` are reported under its name."""
+        try:
+            return getattr(self.problem, hook)(*arguments)
+        except UserError as error:
+            raise HookError(f"{self._name(hook)}: {error}") from error
+        except ValueError as error:
+            if "read-only" not in str(error):  # NumPy has no class for this error
+                raise
+            raise HookError(f"{self._name(hook)}: the arrays of `s` cannot be changed. {MEMORY_ADVICE}.") from error
+        except AttributeError as error:
+            if error.name not in self.problem.rule_support.proposal_facts:
+                raise
+            reason = f"only heuristics and features can read `s.{error.name}`, since some methods get no proposals"
+            raise HookError(f"{self._name(hook)}: {reason}. Compare `before` with `s` in `next_data`.") from error
 
     @property
     def _cost_hook(self) -> str:
         return "own_objective" if self.problem.has_own_objective else "added_cost"
 
-    def _error(self, hook: str, expected: str, found: str) -> UserError:
-        return UserError(f"{type(self.problem).__name__}.{hook}: expected {expected}, got {found}.")
+    def _name(self, hook: str) -> str:
+        return f"{type(self.problem).__name__}.{hook}"
+
+    def _error(self, hook: str, expected: str, found: str) -> HookError:
+        return HookError(f"{self._name(hook)}: expected {expected}, got {found}.")
+
+
+def _has_nan(array: Array) -> bool:
+    return np.count_nonzero(array != array) > 0
 
 
 def ruling_of(problem: Any, state: RuledState, row: int) -> Ruling:
     """Return what the hooks say about a row's present state. It stays valid after the row has gone on."""
     ruling: Ruling = state.rulings[row]
     if ruling.problem is None:
-        ruling.read(problem, state.built_in, row)
+        ruling.read(problem, problem.rule_support.read(problem, state.built_in, row, ruling.data))
     return ruling
+
+
+def comes_from_a_hook(error: Exception) -> bool:
+    """Return whether a user's hook has raised the error, or has caused it by its result."""
+    frames = (frame for frame, _ in traceback.walk_tb(error.__traceback__))
+    return isinstance(error, HookError) or any(frame.f_code is Ruling._call.__code__ for frame in frames)
 
 
 def export_rulings(state: RuledState) -> list[Array]:

@@ -11,7 +11,7 @@ from typing import Any, ClassVar, NamedTuple
 import numpy as np
 
 from allocenv.core.rules.facts import Facts
-from allocenv.core.types import Array, BoolArray, Instance, State
+from allocenv.core.types import Array, BoolArray, Instance, IntArray, State
 
 #: What an episode keeps beside the simulator's state, by name: the names of its items, and the user's own data.
 type EpisodeData = Mapping[str, Array]
@@ -35,6 +35,8 @@ class RuleSupport(ABC):
     facts_class: ClassVar[type]
     #: What the items and the places are, in the plural.
     axes: ClassVar[tuple[str, str]]
+    #: The shape and the meaning of each array that `read_proposals` returns.
+    proposal_facts: ClassVar[Mapping[str, str]] = {}
 
     @abstractmethod
     def read(self, problem: Any, state: State, row: int, data: EpisodeData) -> Any:
@@ -56,11 +58,23 @@ class RuleSupport(ABC):
     def obedient_solvers(self, problem: Any) -> tuple[str, ...]:
         """Return the heuristics that take only actions which the masks allow, and so obey a constraint."""
 
+    @abstractmethod
+    def is_idle(self, state: State, row: int, actions: IntArray) -> bool:
+        """Return whether the row's action of these, [B, 2], is no step for `next_data`, as after an episode's end."""
+
+    def read_proposals(self, problem: Any, state: State, row: int) -> dict[str, Array]:
+        """Return what `s` also has for heuristics and features. It depends on the kind of action, so no rule sees it."""
+        return {}
+
+    def probe(self, instance: Instance) -> Instance:
+        """Return an instance like this one whose first steps are typical, on which the hooks can be checked."""
+        return instance
+
     def start_data(self, problem: Any, instance: Instance) -> EpisodeData:
         """Return what `read` needs besides the state. The names must begin with an underscore."""
         return {}
 
-    def next_data(self, state: State, row: int, data: EpisodeData) -> EpisodeData:
+    def step_data(self, state: State, row: int, data: EpisodeData) -> EpisodeData:
         """Return that data after a step."""
         return data
 
@@ -86,10 +100,27 @@ class RuleSupport(ABC):
         """Remove the slots that have only forbidden placements from a row's `slot_mask`, [S]."""
         slot_mask[: len(pairs)] &= ~pairs.all(axis=1)
 
+    def unmet_by(self, pairs: BoolArray) -> str:
+        """Return what is expected of the forbidden pairs, [I, N], if they fail to meet it; otherwise nothing."""
+        return ""
+
+    def adapts(self, problem: Any) -> bool:
+        """Return whether `adapt` has to be called after each step."""
+        return False
+
     def adapt(self, problem: Any, state: State, row: int, pairs: BoolArray) -> None:  # noqa: B027
         """Revise what the problem has prepared for the next decision, such as the teams that it proposes."""
 
     # Other objectives
+
+    def foresight(self, state: State, row: int, values: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the facts that the user's cost sees differently when it is turned into a reward.
+
+        An agent with a low discount learns only from the reward of the decision itself. A mean so far would overcharge
+        early decisions, and an outcome that is revealed later would be charged to another decision. At the end of an
+        episode these values must equal the true ones, so that the return still follows the objective.
+        """
+        return {}
 
     def gains(
         self, problem: Any, state: State, row: int, facts: Facts, cost_of: Callable[[Facts], Array], pairs: BoolArray

@@ -15,7 +15,6 @@ from allocenv.core.rules.ruling import RuledState, Ruling, ruling_of
 from allocenv.core.types import BoolArray, Instance, IntArray
 from allocenv.utils.errors import UserError
 
-BUILT_IN_OBJECTIVE = "built_in_objective"  # the metric that it becomes under another objective
 #: The methods that the rules do not change, and that may hand the whole state to a kernel.
 _UNCHANGED_METHODS = ("placement_features", "check", "render_text", "render_figure")
 
@@ -24,7 +23,7 @@ type _Method = Callable[..., Any]
 
 def wrap_members(cls: Any) -> None:
     """Make the class apply whichever rules it or its subclasses have."""
-    cls.metrics = _ruled_metrics(cls.metrics, cls.cost, is_gain=bool(cls.rule_base().maximises))
+    cls.metrics = _ruled_metrics(cls.metrics, cls.cost)
     wrappers = {
         "__post_init__": _ruled_post_init,
         "allocate_state": _ruled_allocate,
@@ -34,6 +33,7 @@ def wrap_members(cls: Any) -> None:
         "placement_mask": _ruled_mask,
         "explain_illegal": _ruled_explanation,
         "cost": _ruled_cost,
+        "decision_keys": _ruled_keys,
         **dict.fromkeys(_UNCHANGED_METHODS, _on_built_in_state),
     }
     for name, wrap in wrappers.items():
@@ -78,7 +78,7 @@ def _ruled_reset(own_reset: _Method) -> _Method:
         own_reset(problem, state.built_in, row, instance)
 
         state.rulings[row] = Ruling(problem.rule_support.start_data(problem, instance))
-        state.rulings[row] = ruling_of(problem, state, row).with_own_data(instance)
+        ruling_of(problem, state, row).add_own_data(instance)
         _adapt(problem, state, row)
 
     return reset_row
@@ -88,7 +88,12 @@ def _ruled_step(own_step: _Method) -> _Method:
     def step(problem: Any, state: RuledState, actions: IntArray, out: Any, lo: int, hi: int) -> None:
         support = problem.rule_support
         rows = range(lo, hi)
-        costs = {row: ruling_of(problem, state, row).cost for row in rows if problem.changes_objective}
+        costs = {row: _cost_for_reward(problem, state, row) for row in rows if problem.changes_objective}
+        before = {
+            row: ruling_of(problem, state, row)
+            for row in (rows if problem.has_memory else ())
+            if not support.is_idle(state.built_in, row, actions)
+        }
 
         # The problem's own step refuses an action that is out of range, and treats it like any other illegal one.
         if vetoed := [row for row in rows if is_forbidden(problem, state, row, *actions[row].tolist())]:
@@ -97,12 +102,14 @@ def _ruled_step(own_step: _Method) -> _Method:
         own_step(problem, state.built_in, actions, out, lo, hi)
 
         for row in rows:
-            state.rulings[row] = Ruling(support.next_data(state.built_in, row, state.rulings[row].data))
+            state.rulings[row] = Ruling(support.step_data(state.built_in, row, state.rulings[row].data))
+            if row in before and not out.illegal[row]:
+                ruling_of(problem, state, row).apply_next_data(before[row])
             _adapt(problem, state, row)
             if out.illegal[row] or not problem.changes_objective:
                 continue
 
-            decrease = costs[row] - ruling_of(problem, state, row).cost
+            decrease = costs[row] - _cost_for_reward(problem, state, row)
             if problem.has_own_objective:
                 out.rewards[row] = decrease
             else:  # the built-in reward stays, with all that it knows about later effects
@@ -111,8 +118,12 @@ def _ruled_step(own_step: _Method) -> _Method:
     return step
 
 
+def _cost_for_reward(problem: Any, state: RuledState, row: int) -> float:
+    return ruling_of(problem, state, row).cost_for_reward(state.built_in, row)
+
+
 def _adapt(problem: Any, state: RuledState, row: int) -> None:
-    if problem.has_constraint:
+    if problem.has_constraint and problem.rule_support.adapts(problem):  # a search need not pay for `forbidden`
         problem.rule_support.adapt(problem, state.built_in, row, ruling_of(problem, state, row).forbidden)
 
 
@@ -147,26 +158,23 @@ def _ruled_explanation(own_explanation: _Method) -> _Method:
 
 def _ruled_cost(own_cost: _Method) -> _Method:
     def cost(problem: Any, state: RuledState, row: int) -> float:
-        built_in_cost = 0.0 if problem.has_own_objective else float(own_cost(problem, state, row))
-        return built_in_cost + ruling_of(problem, state, row).cost if problem.changes_objective else built_in_cost
+        built_in_cost = float(own_cost(problem, state, row))
+        return ruling_of(problem, state, row).objective(built_in_cost) if problem.changes_objective else built_in_cost
 
     return cost
 
 
-def _ruled_metrics(own_metrics: _Method, own_cost: _Method, is_gain: bool) -> _Method:
+def _ruled_keys(own_keys: _Method) -> _Method:
+    def decision_keys(problem: Any, *arguments: Any) -> Any:
+        return None if problem.has_memory else own_keys(problem, *arguments)  # the user's data depends on the order
+
+    return decision_keys
+
+
+def _ruled_metrics(own_metrics: _Method, own_cost: _Method) -> _Method:
     @wraps(own_metrics)
     def metrics(problem: Any, state: RuledState, row: int) -> dict[str, float]:
-        values: dict[str, float] = own_metrics(problem, state, row)
-        if problem.changes_objective:
-            values.pop("gain", None)  # it would be taken for a gain in the user's objective
-            built_in_cost = own_cost(problem, state, row)
-            values[BUILT_IN_OBJECTIVE] = 0.0 - built_in_cost if is_gain else built_in_cost
-
-        users_metrics = ruling_of(problem, state, row).metrics
-        if taken := sorted(users_metrics.keys() & values.keys()):
-            advice = "Choose another name"
-            raise UserError(f"{type(problem).__name__}.own_metrics: the problem has a metric {taken[0]!r}. {advice}.")
-        return values | users_metrics
+        return ruling_of(problem, state, row).metrics(own_metrics(problem, state, row), own_cost(problem, state, row))
 
     return metrics
 

@@ -1,6 +1,7 @@
 """What a user's own rules see of a day, and how they bind its teams. See `core/rules/`."""
 
-from typing import Annotated, Any, NamedTuple
+from collections.abc import Mapping
+from typing import Annotated, Any, ClassVar, NamedTuple
 
 import numpy as np
 
@@ -8,7 +9,7 @@ from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.rules.support import EpisodeData, RuleSupport
 from allocenv.problems.task.instance import TaskInstance
 from allocenv.problems.task.proposals import propose_without
-from allocenv.problems.task.state import EMPTY, NEVER, OPEN, State, row_params
+from allocenv.problems.task.state import CLOSED, EMPTY, NEVER, NO_TASK, OPEN, State, row_params
 
 
 class DayFacts(NamedTuple):
@@ -19,6 +20,8 @@ class DayFacts(NamedTuple):
     entity_cost: Annotated[Array, "[M] what it costs to serve a task, without transport"]
     ability: Annotated[IntArray, "[M, K] its abilities"]
     task_of: Annotated[IntArray, "[M] which of the T tasks it serves, or -1"]
+    last_task: Annotated[LongArray, "[M] the number of the last task for which it has left, or -1"]
+    free_since: Annotated[Array, "[M] when it last finished a task, or 0"]
     task_names: Annotated[Array, "[T] the names of the present tasks, as in your file; empty where there is none"]
     task_number: Annotated[LongArray, "[T] each task's number in the order of arrival, or -1"]
     is_open: Annotated[BoolArray, "[T] whether it waits for a team"]
@@ -40,6 +43,9 @@ class DayRules(RuleSupport):
 
     facts_class = DayFacts
     axes = ("entities", "tasks")
+    proposal_facts: ClassVar[Mapping[str, str]] = {
+        "proposed_team": "[M, T] whether an entity is in the team that is proposed for a task, with `action=team`"
+    }
 
     def start_data(self, problem: Any, instance: TaskInstance) -> EpisodeData:
         return {
@@ -56,12 +62,18 @@ class DayRules(RuleSupport):
         tasks = model.bin_task[row, :n_bins].copy()
         (done,) = (model.done_at[row, :n_tasks] < NEVER).nonzero()
 
+        task_of = model.alloc.bin_of[row, :n_entities].copy()
+        last_done = model.last_task[row, :n_entities]
+        has_left = (task_of >= 0) & (phase == CLOSED)[task_of]  # a team that is forming may still be disbanded
+
         return DayFacts(
             entity_names=data["_entity_names"],
             entity_xy=model.xy[row, :n_entities].copy(),
             entity_cost=model.cost[row, :n_entities].copy(),
             ability=model.alloc.demand[row, :n_entities, 0, :n_abilities].copy(),
-            task_of=model.alloc.bin_of[row, :n_entities].copy(),
+            task_of=task_of,
+            last_task=np.where(has_left, tasks[task_of], last_done),
+            free_since=np.where(last_done == NO_TASK, 0.0, model.done_at[row][last_done]),
             task_names=data["_task_names"][tasks],
             task_number=tasks,
             is_open=phase == OPEN,
@@ -77,6 +89,16 @@ class DayRules(RuleSupport):
             n_tasks=n_tasks,
             now=model.now.item(row),
         )
+
+    def read_proposals(self, problem: Any, state: Any, row: int) -> dict[str, Array]:
+        n_entities, n_bins = state.model.n_entities.item(row), state.model.n_bins.item(row)
+        if not problem.sends_teams:
+            return {"proposed_team": np.zeros((n_entities, n_bins), np.bool_)}
+        members = state.teams.team[row, :n_bins, :n_entities].T
+        return {"proposed_team": members & state.proposals.is_legal[row, :n_bins]}
+
+    def is_idle(self, state: Any, row: int, actions: IntArray) -> bool:
+        return bool(state.model.is_over[row])
 
     def shape(self, facts: DayFacts) -> tuple[int, int]:
         return len(facts.task_of), len(facts.is_open)
@@ -114,8 +136,10 @@ class DayRules(RuleSupport):
         contributes = (model.alloc.demand[row, :n_entities, 0] > 0) @ is_lacking
         slot_mask[:n_entities] &= (contributes & (model.phase[row, :n_bins] == OPEN) & ~pairs).any(axis=1)
 
+    def adapts(self, problem: Any) -> bool:
+        return bool(problem.sends_teams)
+
     def adapt(self, problem: Any, state: Any, row: int, pairs: BoolArray) -> None:
-        if problem.sends_teams:
-            params = row_params(problem.model_params, state.model, row)
-            arrays = (state.model, state.lp, state.teams, state.proposals, problem.price_coefficients)
-            propose_without(params, *arrays, row, pairs, state.teams.is_free[row].copy())
+        params = row_params(problem.model_params, state.model, row)
+        arrays = (state.model, state.lp, state.teams, state.proposals, problem.price_coefficients)
+        propose_without(params, *arrays, row, pairs, state.teams.is_free[row].copy())

@@ -99,6 +99,10 @@ class ClusterRules(RuleSupport):
     def obedient_solvers(self, problem: Any) -> tuple[str, ...]:
         return "look_ahead", "linear", "shortest_drain"
 
+    def is_idle(self, state: Any, row: int, actions: IntArray) -> bool:
+        """Return whether the action stops. A solver's plan lacks that action, and must be judged like an agent's."""
+        return bool(actions[row, 0] == state.model.movable.shape[1])
+
     def refusal(self, problem: Any) -> str:
         if problem.places_vms:
             return "objective=pending adds machines that do not exist, so your rules cannot apply. Choose another."
@@ -111,9 +115,11 @@ class ClusterRules(RuleSupport):
     def suits_training(self, problem_class: Any, source: object) -> bool:
         return not (problem_class.changes_objective and source == "mixed")  # its sizes vary for the sake of chunks
 
+    def adapts(self, problem: Any) -> bool:
+        return bool(problem.shows_drains)
+
     def adapt(self, problem: Any, state: Any, row: int, pairs: BoolArray) -> None:
-        if problem.shows_drains:
-            state.drains.forbidden[row, : pairs.shape[0], : pairs.shape[1]] = pairs
+        state.drains.forbidden[row, : pairs.shape[0], : pairs.shape[1]] = pairs
 
     def restrict_slots(self, problem: Any, state: Any, row: int, pairs: BoolArray, slot_mask: BoolArray) -> None:
         _restrict_vms(state.model, row, pairs, slot_mask)
@@ -123,14 +129,15 @@ class ClusterRules(RuleSupport):
     ) -> Gains | None:
         """Try the departure and the arrival of each size of VM on all machines at once.
 
-        That is exact if a machine's cost depends only on its own amounts and its number of VMs.
+        That is exact if a machine's cost depends only on its own amounts and its number of VMs, plus a price on moves.
         """
         costs = cost_of(facts)
         if costs.ndim == 0:
             return None
-        is_complete = "machine_of" not in facts.names_read
 
+        names_read = facts.names_read.copy()
         machine_of, n_vms = facts.machine_of, facts.n_vms
+        facts.names_read.intersection_update(names_read)  # only what the cost reads counts
         used = np.array([facts.used_cores, facts.used_memory, facts.used_gpus])
         shapes, examples, kind_of = np.unique(
             state.model.alloc.shape_of[row, : len(machine_of)], return_index=True, return_inverse=True
@@ -153,6 +160,11 @@ class ClusterRules(RuleSupport):
         with np.errstate(all="ignore"):
             arriving = _finite([gain(*after) for after in zip(after_arrival, n_vms + fits, strict=True)])
             leaving = _finite([gain(*after) for after in zip(after_departure, n_vms - holds, strict=True)])
+            if "moves" in names_read:
+                leaving += _finite([costs - cost_of(facts.imagine(moves=facts.moves + 1))]).sum()
+
+        users_names = facts.names_read.difference(ClusterFacts._fields)
+        is_complete = "machine_of" not in facts.names_read and not (problem.has_memory and users_names)
 
         best_placement = np.full(len(machine_of), -1)
         ranking = np.argsort(-arriving, kind="stable")

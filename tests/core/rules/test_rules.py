@@ -210,7 +210,8 @@ def test_s_has_the_documented_names_and_is_read_only(name):
     problem = RANDOM[name](**SMALL[name])
     s = facts(problem, started(problem).state)
 
-    assert set(dir(s)) == {*describe_facts(problem.rule_support.facts_class), "barred"}
+    support = problem.rule_support
+    assert set(dir(s)) == {*describe_facts(support.facts_class), *support.proposal_facts, "barred"}
     assert not any(getattr(s, each).flags.writeable for each in dir(s) if isinstance(getattr(s, each), np.ndarray))
     with pytest.raises(AttributeError, match="did you mean `barred`"):
         s.bared  # noqa: B018

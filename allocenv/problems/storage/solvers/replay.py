@@ -25,6 +25,7 @@ from allocenv.problems.storage.simulator.prefetch import with_room_to_prefetch
 from allocenv.problems.storage.simulator.simulation import Replayer, Simulation
 from allocenv.problems.storage.simulator.system import System
 from allocenv.problems.storage.simulator.trace import Trace
+from allocenv.problems.storage.solvers.ruled_replay import RuledReplay
 from allocenv.utils.errors import UserError
 
 N_MOMENTS = 400
@@ -54,9 +55,13 @@ class ReplayPolicy(SimulatedPolicy):
 
         simulation, replayer = self._start(problem, window)
         trace = simulation.trace
-        simulation.run(replayer, window.measure_from)
-        simulation.measure_from_here()
-        simulation.run(replayer)
+        ruled = RuledReplay(problem, window, simulation, replayer) if problem.has_rule_hooks else None
+        if ruled:
+            ruled.serve_until(window.end)
+        else:
+            simulation.run(replayer, window.measure_from)
+            simulation.measure_from_here()
+            simulation.run(replayer)
 
         latencies = simulation.latency[window.measure_from :]
         n_written = int(simulation.pages_written[0])
@@ -67,11 +72,12 @@ class ReplayPolicy(SimulatedPolicy):
 
         slow_only_us = slow_only_latency_us(trace.requests, simulation.compiled_system)[window.measure_from :].sum()
         saved_us = float(slow_only_us) - metrics["cost_us"] * len(latencies)
+        total_reward = saved_us / simulation.system.devices[-1].random_read_us
         return Measurement(
-            metrics=metrics,
+            metrics=ruled.ruling.metrics(metrics, metrics["objective"]) if ruled else metrics,
             curves=latency_curve(segment_latency, len(latencies)),
             past=simulation.latency[: window.future_from],
-            total_reward=saved_us / simulation.system.devices[-1].random_read_us,
+            total_reward=None if problem.changes_objective else total_reward,
             moments=partial(self._moments, problem, window),
         )
 
@@ -92,11 +98,19 @@ class ReplayPolicy(SimulatedPolicy):
         state = simulation.state
         draw = partial(render_figure, simulation.trace.requests, state, 0, window.end, problem.mode == "migration")
 
-        simulation.run(replayer, window.measure_from)
-        simulation.measure_from_here()
+        ruled = RuledReplay(problem, window, simulation, replayer) if problem.changes_objective else None
+        if not ruled:
+            simulation.run(replayer, window.measure_from)
+            simulation.measure_from_here()
 
         n_measured = window.end - window.measure_from
-        for _ in simulation.run_in_chunks(replayer, math.ceil(n_measured / N_MOMENTS)):
-            wear_us = simulation.compiled_system.wear_us * int(simulation.pages_written[0])
-            if reading := objective_so_far(state, float(state.latency[0]) + wear_us, n_measured):
-                yield Moment(*reading, draw)
+        chunk_size = math.ceil(n_measured / N_MOMENTS)
+        for begin in range(window.measure_from, window.end, chunk_size):
+            if ruled:
+                ruled.serve_until(min(begin + chunk_size, window.end))
+            else:
+                simulation.run(replayer, chunk_size)
+
+            cost_us = float(state.latency[0]) + simulation.compiled_system.wear_us * int(simulation.pages_written[0])
+            if reading := objective_so_far(state, cost_us, n_measured):
+                yield Moment(reading[0], ruled.cost(cost_us) if ruled else reading[1], draw)
