@@ -262,7 +262,7 @@ def test_a_method_that_would_be_ignored_is_refused(name, method, advice):
 
 
 def test_the_check_names_a_method_that_nothing_calls():
-    variant = type("Mine", (VM,), {"features": lambda self: 0})
+    variant = type("Mine", (VM,), {"features": lambda self: 0, "shape_reward": lambda self, step: step.reward})
 
     note, *_ = allocenv.check_problem(variant(**SMALL_PARAMS["vm"]), episodes=1)
 

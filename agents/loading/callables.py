@@ -87,10 +87,12 @@ def unbatch(obs: Observations) -> list[dict[str, Array]]:
     return [copy_row(dict(obs), row) for row in range(n_envs)]
 
 
-def call_user_code(name: str, function: Callable[..., Any], obs: Mapping[str, HasShape], **kwargs: object) -> Any:
+def call_user_code(
+    name: str, function: Callable[..., Any], obs: Mapping[str, HasShape], *args: object, **kwargs: object
+) -> Any:
     """Call a user-defined function. The traceback of its errors is followed by the observation's shapes."""
     try:
-        return function(obs, **kwargs)
+        return function(obs, *args, **kwargs)
     except Exception as error:
         shapes = describe_shapes(obs)
         raise RuntimeError(f"{name} failed on an observation with {shapes}: {type(error).__name__}: {error}") from error

@@ -11,6 +11,7 @@ from allocenv.checker.features import feature_notes
 from allocenv.checker.findings import ProblemError, fault, finding
 from allocenv.checker.future import N_CHECKED_INSTANCES
 from allocenv.checker.global_rng import temporary_global_rngs
+from allocenv.checker.hooks import validate_hooks
 from allocenv.checker.leakage import describe_warning, own_rule_warnings
 from allocenv.checker.lengths import length_notes
 from allocenv.checker.notes import MIN_EPISODES, notes_on
@@ -20,6 +21,7 @@ from allocenv.checker.time_limit import CHECK_SECONDS, TimeLimit, time_limit
 from allocenv.checker.views import check_views
 from allocenv.core import Instance, Problem
 from allocenv.core.problem.episode import EpisodeProblem
+from allocenv.core.problem.subclasses import validate_not_class
 from allocenv.problems.registry import built_in, is_user_defined, make_problem, validate_subclass
 from allocenv.utils.display.console import report_console
 
@@ -54,6 +56,7 @@ def check_problem(
     """
     if isinstance(problem, str):
         problem = make_problem(problem)
+    validate_not_class(problem)
 
     console = report_console(quiet=not progress)
 
@@ -96,6 +99,7 @@ def check_environment(problem: Problem, episodes: int, seconds: float) -> list[s
 
 def _check_class(problem: Problem, episodes: int) -> list[str]:
     notes = validate_subclass(type(problem))
+    validate_hooks(problem)  # first, since the other checks would blame our own methods
     check_definition(problem)
     if isinstance(problem, EpisodeProblem):
         notes += check_methods(problem, n_instances=math.ceil(episodes / EPISODES_PER_DIRECT_CHECK))

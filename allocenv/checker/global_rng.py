@@ -30,7 +30,9 @@ def temporary_global_rngs() -> Iterator[None]:
         np.random.set_state(numpy_state)  # noqa: NPY002
 
 
-def call_without_global_rng(problem: Problem, method: str, function: Callable[..., Any], *arguments: Any) -> Any:
+def call_without_global_rng(
+    problem: Problem, method: str, function: Callable[..., Any], *arguments: Any, advice: str = RANDOMNESS_ADVICE
+) -> Any:
     """Return the function's result. Call this within `temporary_global_rngs`.
 
     Raises:
@@ -41,7 +43,7 @@ def call_without_global_rng(problem: Problem, method: str, function: Callable[..
     result = function(*arguments)
 
     if random.getstate() != python_state:
-        raise fault(problem, method, "it uses the global generator of the module `random`", RANDOMNESS_ADVICE)
+        raise fault(problem, method, "it uses the global generator of the module `random`", advice)
     if get_bit_generator().state != numpy_state:
-        raise fault(problem, method, "it uses the global generator of `np.random`", RANDOMNESS_ADVICE)
+        raise fault(problem, method, "it uses the global generator of `np.random`", advice)
     return result

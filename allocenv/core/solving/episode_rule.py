@@ -28,8 +28,11 @@ class EpisodeRulePolicy(EpisodePolicy):
     def __call__(self, batch: Batch[Any]) -> IntArray:
         problem = batch.problem
         if not isinstance(problem, EpisodeProblem):
+            others = "or vm, storage, task or budget for `obs` and `s`"
             found = type(problem).__name__
-            raise UserError(f"{self.name}: a heuristic of `state` and `view` needs an EpisodeProblem, got {found}.")
+            raise UserError(
+                f"{self.name}: a heuristic of `state` and `view` needs an EpisodeProblem, {others}; got {found}."
+            )
 
         actions = np.zeros((batch.n, 2), np.int32)
         for row in np.flatnonzero(~batch.state.is_over).tolist():
