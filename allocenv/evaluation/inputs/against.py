@@ -42,7 +42,7 @@ FOR_VERDICT = Against((kinds.NAIVE, kinds.HEURISTIC), adds_pretrained=True)
 
 
 def parse_against(against: object, beside_agents: bool = False) -> tuple[Against, list[object]]:
-    """Return the built-in baselines in a user's `against`, and the user's own rules, also those as `module:name`.
+    """Return the built-in baselines in a user's `against`, and the user's heuristics, also those as `module:name`.
 
     Args:
         against: a text with commas, a function, or a list of these.
@@ -54,5 +54,5 @@ def parse_against(against: object, beside_agents: bool = False) -> tuple[Against
         entries += filter(None, map(str.strip, entry.split(","))) if isinstance(entry, str) else [entry]
 
     names = tuple(entry for entry in entries if isinstance(entry, str) and not is_import_path(entry))
-    own_rules = [entry for entry in entries if entry not in names]
-    return Against(names, adds_pretrained=beside_agents and MAIN in names), own_rules
+    users_heuristics = [entry for entry in entries if entry not in names]
+    return Against(names, adds_pretrained=beside_agents and MAIN in names), users_heuristics
