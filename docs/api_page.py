@@ -110,6 +110,7 @@ SECTIONS = {
         Entry("Note"),
         Entry("Weight", is_called=False),
         Entry("data_file"),
+        Entry("look_up"),
         Entry("Problem", ALL),
         Entry("Sizes"),
         Entry("core.problem.transition.Transition"),

@@ -105,6 +105,7 @@ def rule_section(problem: Problem) -> list[str]:
         f"`forbidden` returns [{', '.join(support.axes)}]. All of them get the following as `s`.",
         str(getdoc(support.facts_class)),
         "\n".join(f"- `s.{name}`: {meaning}" for name, meaning in describe_facts(support.facts_class).items()),
+        *(f"Heuristics and features also get `s.{name}`: {text}." for name, text in support.proposal_facts.items()),
     ]
 
 

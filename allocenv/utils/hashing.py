@@ -59,7 +59,7 @@ def ignored_fields(value: object) -> dict[str, object]:
     return {field.name: getattr(value, field.name) for field in fields(value) if not field.compare}
 
 
-def _update(digest: blake2b, value: object) -> None:
+def _update(digest: blake2b, value: object, name: str = "") -> None:
     if value is None or isinstance(value, _SCALARS):  # first, since an instance may have thousands of names
         digest.update(f"{type(value).__name__}:{value!r};".encode())
     elif isinstance(value, np.ndarray):
@@ -69,7 +69,7 @@ def _update(digest: blake2b, value: object) -> None:
         digest.update(type(value).__name__.encode())
         for field in fields(value):
             if field.compare:
-                _update(digest, getattr(value, field.name))
+                _update(digest, getattr(value, field.name), field.name)
     elif isinstance(value, Mapping):
         for key in sorted(value):
             _update(digest, (key, value[key]))
@@ -80,4 +80,5 @@ def _update(digest: blake2b, value: object) -> None:
         for element in value:
             _update(digest, element)
     else:
-        raise TypeError(f"Expected arrays, numbers, strings and collections of them, got {type(value).__name__}.")
+        found = type(value).__name__ + (f" as `{name}`" if name else "")
+        raise TypeError(f"Expected arrays, numbers, strings and collections of them, got {found}.")

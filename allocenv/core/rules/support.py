@@ -63,7 +63,7 @@ class RuleSupport(ABC):
         """Return whether the row's action of these, [B, 2], is no step for `next_data`, as after an episode's end."""
 
     def read_proposals(self, problem: Any, state: State, row: int) -> dict[str, Array]:
-        """Return what `s` also has for heuristics and features. It depends on the kind of action, so no rule sees it."""
+        """Return what `s` also has for heuristics and features. It varies with the actions, so no rule sees it."""
         return {}
 
     def probe(self, instance: Instance) -> Instance:
