@@ -204,7 +204,8 @@ class Ruling:
         try:
             return getattr(self.problem, hook)(*arguments)
         except UserError as error:
-            raise HookError(f"{self._name(hook)}: {error}") from error
+            prefix = f"{self._name(hook)}: "
+            raise HookError(prefix + str(error).removeprefix(prefix)) from error
         except ValueError as error:
             if "read-only" not in str(error):  # NumPy has no class for this error
                 raise

@@ -9,7 +9,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, IntArray
 from allocenv.core.rules.support import EpisodeData, RuleSupport
 from allocenv.problems.storage.episode import BatchState
-from allocenv.problems.storage.instances.sets import Window
+from allocenv.problems.storage.instances.sets import Window, excerpt_of
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.trace import Requests
 
@@ -104,7 +104,7 @@ class SystemRules(RuleSupport):
         return bool(state.progress.steps_left.item(row) <= 0)
 
     def probe(self, instance: Window) -> Window:
-        return replace(instance, is_replay=False)  # in the first half of a replay, all totals are 0
+        return replace(excerpt_of(instance), is_replay=False)  # in the first half of a replay, all totals are 0
 
     def foresight(self, state: BatchState, row: int, values: Mapping[str, Any]) -> dict[str, Any]:
         """Return the final values of the two totals that no action changes, and by which a mean divides."""
