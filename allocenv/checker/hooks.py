@@ -40,13 +40,13 @@ def validate_hooks(problem: Problem, instance: Instance | None = None, other_ins
     """Raise UserError if one of a user's rules is faulty, random, never called, or keeps a memory of its own.
 
     Args:
-        problem: any problem. One without hooks for rules is not examined.
+        problem: any problem. One without hooks for rules plays no episode.
         instance: an instance on which the hooks must work; by default, two are sampled.
         other_instance: a second one, which reveals what a hook carries from one episode to another.
     """
+    validate_subclass(type(problem))  # a class whose only hook has a wrong name seems to have none
     if not (isinstance(problem, ProblemWithRules) and problem.has_rule_hooks):
         return
-    validate_subclass(type(problem))
 
     if instance is None:
         instance, other_instance = (problem.sample_instance(np.random.default_rng(seed)) for seed in range(2))

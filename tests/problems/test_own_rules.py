@@ -1,5 +1,6 @@
 """Under a user's rules, every method of a table plays by them, and training works as usual."""
 
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -11,11 +12,12 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.training.validation import Validation
 from allocenv.core.problem.transition import EpisodeState
 from allocenv.core.solving.replay import states_along
+from allocenv.core.solving.rollout import rollout
 from allocenv.heuristics import first_fit
 from allocenv.problems import registry
 from allocenv.problems.variants import control_class
 from allocenv.utils.errors import UserError
-from tests.support.own_rules import RANDOM, SMALL, VM, Energy, RandomTask, with_hooks
+from tests.support.own_rules import COUNTED_METRICS, COUNTING, RANDOM, SMALL, VM, Energy, RandomTask, with_hooks
 
 MODULE = "tests.support.own_rules"
 SHORT = {"agent_params.n_steps": 8, "agent_params.batch_size": 16, "train.n_envs": 2, "train.figures": False}
@@ -36,8 +38,8 @@ def evaluate(problem, agents=None, **options):
     return allocenv.evaluate(problem, agents, **{"limit": 2, "seconds": 0.05, "processes": 1, **options})
 
 
-def train(name, **options):
-    overrides = SHORT | SMALL["vm"] | {"train.n_eval_episodes": 2}
+def train(name, base="vm", **options):
+    overrides = SHORT | SMALL[base] | {"train.n_eval_episodes": 2}
     allocenv.train(f"{MODULE}:{name}", steps=32, overrides=overrides, progress=False, processes=1, **options)
     return next(Path("runs").rglob("config.toml")).parent
 
@@ -99,9 +101,124 @@ def test_under_another_objective_the_general_greedy_joins():
     results = evaluate(Energy(**SMALL["vm"]), limit=4)
     means = {name: np.mean([row.objective for row in results.rows if row.method == name]) for name in results.kinds}
 
-    assert means.keys() == {"random", "greedy", "look_ahead", "linear"}
+    assert means.keys() == {"random", "greedy", "built_in_greedy", "best_fit", "look_ahead", "linear"}
     assert min(means, key=means.get) == "greedy"
-    assert "weak reference" in str(results)
+    assert "only greedy knows your objective" in " ".join(str(results).split())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("name", COUNTING)
+def test_a_cost_keeps_every_method_and_each_is_judged_by_the_simulators_own_count(name, seed, monkeypatch):
+    monkeypatch.setattr("allocenv.checker.leakage.other_future", lambda *arguments: None)  # that check takes minutes
+    problem, usual_problem = COUNTING[name](**SMALL[name]), allocenv.make_problem(name, **SMALL[name])
+    instances = problem.validation_instances(2)[seed:][:1]
+    options = {"against": "all", "instances": instances, "limit": 1, "seconds": 0.01, "seed": seed}
+
+    results, usual = evaluate(problem, **options), evaluate(usual_problem, **options)
+
+    usual_objectives = {(row.method, row.limit): row.objective for row in usual.rows}
+    own_names = {"greedy": "built_in_greedy"} if name == "vm" else {}
+    assert {own_names.get(row.method, row.method) for row in usual.rows} <= results.kinds.keys()
+    assert not results.bounds
+    assert "knows your added cost" in " ".join(str(results).split())
+
+    sign = -1 if problem.maximises else 1
+    for row in (row for row in results.rows if row.legal or row.limit == np.inf):
+        built_in_cost = sign * row.metrics["built_in_objective"]
+        assert row.legal, f"{row.method}: {row.refused}"
+        assert not row.proven
+        assert row.metrics["counted"] == pytest.approx(row.metrics[COUNTED_METRICS[name]]), row.method
+        assert row.objective == pytest.approx(built_in_cost + problem.weight * row.metrics["total"]), row.method
+        if results.kinds[row.method] == "heuristic" and row.method not in own_names:
+            key = row.method.removeprefix("built_in_"), row.limit
+            assert built_in_cost == pytest.approx(usual_objectives[key]), row.method
+
+
+@pytest.mark.slow
+def test_a_policy_inside_storages_simulator_takes_the_same_steps_as_in_the_environment():
+    def next_data(self, before, s):
+        return {"total": 0.9 * s.total + s.last_device + before.request_pages, "steps": s.steps + s.is_measured}
+
+    simulated = type("Mine", (COUNTING["storage"],), {"next_data": next_data})
+    stepped = type("Mine", (simulated,), {"forbidden": lambda self, s: np.zeros((1, 1), bool)})
+
+    first, second = (evaluate(each(**SMALL["storage"]), against="heat").rows for each in (simulated, stepped))
+
+    assert [row.decisions is None for row in (*first, *second)] == [True, True, False, False]
+    for row, other in zip(first, second, strict=True):
+        assert row.metrics == pytest.approx(other.metrics)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", COUNTING)
+def test_a_run_with_a_memory_is_the_same_if_it_is_resumed(name):
+    def fail_halfway(local_values, global_values):
+        if local_values["self"].num_timesteps > 40:
+            raise InterruptedError
+        return True
+
+    def train_in(out, callback=None):
+        overrides = SHORT | SMALL[name] | {"train.n_eval_episodes": 2, "train.checkpoint_every": 16}
+        overrides |= {"agent_params.group_size": 1, "train.total_steps": 64}
+        config = f"{MODULE}:{COUNTING[name].__name__}"
+        with suppress(InterruptedError):
+            allocenv.train(config, overrides=overrides, out=out, callback=callback, progress=False, processes=1)
+        return allocenv.load(next(Path(out).rglob("config.toml")).parent / "checkpoints" / "last")
+
+    whole, stopped, resumed = train_in("whole"), train_in("parts", fail_halfway), train_in("parts")
+
+    assert stopped.checkpoint.step < whole.checkpoint.step == resumed.checkpoint.step
+    assert all(np.array_equal(weights, resumed.weights[key]) for key, weights in whole.weights.items())
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", COUNTING)
+def test_a_memory_gives_the_same_rows_in_two_processes(name):
+    one, two = (evaluate(COUNTING[name](**SMALL[name]), against="naive,heuristic", processes=n) for n in (1, 2))
+
+    assert [row.metrics for row in one.rows] == [row.metrics for row in two.rows]
+
+
+@pytest.mark.slow
+def test_a_table_says_with_which_weight_an_agent_was_trained():
+    run = train("CountingVM")
+
+    assert "trained with" not in str(evaluate(run, against="random"))
+    assert "trained with weight=0.01, not 0.5" in " ".join(str(evaluate(run, against="random", weight=0.5)).split())
+
+
+@pytest.mark.long
+def test_a_users_heuristic_sees_a_variants_feature_beside_the_control():
+    for name in ("SeesCount", "CountingTask"):
+        train(name, base="task", out=f"runs/{name}")
+
+    results = evaluate("runs", against=f"{MODULE}:highest_number,{MODULE}:last_team")
+
+    by_column, by_facts = ([row for row in results.rows if each in row.method] for each in ("highest", "last_team"))
+    assert [row.plan.tolist() for row in by_column] == [row.plan.tolist() for row in by_facts]
+    assert all(row.legal and row.metrics["done"] > 0 for row in by_column)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", COUNTING)
+def test_a_heuristic_gets_the_same_facts_with_hooks_and_without(name):
+    def facts_seen(problem):
+        seen = []
+
+        def rule(obs, s):
+            seen.append({key: np.asarray(getattr(s, key)).tolist() for key in dir(s)})
+            return obs["action_mask"].argmax()
+
+        instances = problem.validation_instances(2)
+        problem = problem.for_instances(instances)
+        assert all(episode.valid for episode in rollout(problem, instances, allocenv.load(rule).policy(problem)))
+        return seen
+
+    seen = facts_seen(allocenv.make_problem(name, **SMALL[name]))
+
+    assert seen[0] != seen[-2]
+    assert seen == facts_seen(with_hooks(name, own_metrics=lambda self, s: {}))
 
 
 @pytest.mark.slow

@@ -123,6 +123,83 @@ class RandomStorage(STORAGE):
 RANDOM = {"vm": RandomVM, "storage": RandomStorage, "task": RandomTask, "budget": RandomBudget}
 
 
+# Counters. Each adds up what the steps have done, and `counted` must equal one of the simulator's own metrics.
+
+
+@dataclass(frozen=True)
+class Counting:
+    weight: float = 0.01
+
+    def own_data(self, s, rng):
+        return {"total": 0, "steps": 0}
+
+    def next_data(self, before, s):
+        return {"total": s.total + self._increase(before, s), "steps": s.steps + 1}
+
+    def added_cost(self, s):
+        return self.weight * s.total
+
+    def own_metrics(self, s):
+        return {"counted": self._counted(s), "total": s.total, "steps": s.steps}
+
+
+@dataclass(frozen=True)
+class CountingVM(Counting, VM):
+    def _increase(self, before, s):
+        return 1
+
+    def _counted(self, s):
+        return s.total
+
+
+@dataclass(frozen=True)
+class CountingStorage(Counting, STORAGE):
+    def _increase(self, before, s):
+        return s.pages_written - before.pages_written
+
+    def _counted(self, s):
+        return 4 * s.total / s.n_requests
+
+
+@dataclass(frozen=True)
+class CountingTask(Counting, TASK):
+    def _increase(self, before, s):
+        return s.entity_cost @ (s.last_task != before.last_task)
+
+    def _counted(self, s):
+        return s.total - s.entity_cost @ ((s.task_of >= 0) & ~s.is_open[s.task_of])  # a team is paid when it is done
+
+
+@dataclass(frozen=True)
+class CountingBudget(Counting, BUDGET):
+    def _increase(self, before, s):
+        return int(s.n_rollouts > before.n_rollouts)
+
+    def _counted(self, s):
+        return s.n_rollouts / max(s.total, 1)
+
+
+COUNTING = {"vm": CountingVM, "storage": CountingStorage, "task": CountingTask, "budget": CountingBudget}
+COUNTED_METRICS = {"vm": "moves", "storage": "written_kib", "task": "cost", "budget": "mean_group"}
+
+
+class SeesCount(CountingTask):
+    def extra_slot_features(self, obs, state):
+        return {"number": np.arange(len(obs["slots"])) + self.facts(state).steps}
+
+
+def highest_number(obs):
+    """A heuristic for `SeesCount`."""
+    scores = obs["slots"][:, 34] - 99 * obs["slots"][:, 33] if obs["stage"][0] == 0 else 0
+    return np.where(obs["action_mask"], scores, -np.inf).argmax()
+
+
+def last_team(obs, s):
+    """The same heuristic, for any subclass of `task`."""
+    teams = np.flatnonzero(s.proposed_team.any(axis=0))
+    return teams[-1] if obs["stage"][0] == 0 and len(teams) else obs["action_mask"].argmax()
+
+
 def with_hooks(name, **members):
     """Return a small problem of a new subclass with these members."""
     return type("Mine", (allocenv.PROBLEMS[name],), members)(**SMALL[name])

@@ -33,7 +33,7 @@ def look_up(
         column: the column that holds the values.
         dtype: `float`, `str`, or `bool` for words such as yes and FALSE.
         default: the value for a name that the file lacks. Without it, every name must have a row.
-        ignore_others: whether the file may also have other names, such as those of another day's VMs.
+        ignore_others: whether the file may also have other names, such as another day's VMs. One must still match.
 
     Raises:
         UserError: a column or a name is missing, a name is unknown or repeated, or a value is not of that type.
@@ -55,6 +55,8 @@ def look_up(
         value_by_name[name] = value
 
     missing = [name for name in wanted if name not in value_by_name]
+    if value_by_name and len(missing) == len(wanted):
+        raise InputError.saying(source, f"none of its names is one of this instance's, such as {missing[0]}")
     if missing and default is None:
         raise InputError.saying(source, f"it has no row for {missing[0]}. Add one, or pass a `default`")
     return np.array([value_by_name.get(name, default) for name in names], dtype)

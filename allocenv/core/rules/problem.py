@@ -58,7 +58,7 @@ class ProblemWithRules(Problem[StateT, InstanceT]):
         return np.zeros((1, 1), np.bool_)
 
     def added_cost(self, s: Facts, /) -> ArrayLike:
-        """Return a cost of the episode so far, in the unit of the built-in objective, against which it counts.
+        """Return the sum of a cost so far, in the unit of the built-in objective, against which it counts.
 
         The built-in reward pays for each increase. Return one number, or one for each place, which are summed.
 

@@ -92,10 +92,12 @@ class DayRules(RuleSupport):
 
     def read_proposals(self, problem: Any, state: Any, row: int) -> dict[str, Array]:
         n_entities, n_bins = state.model.n_entities.item(row), state.model.n_bins.item(row)
-        if not problem.sends_teams:
-            return {"proposed_team": np.zeros((n_entities, n_bins), np.bool_)}
-        members = state.teams.team[row, :n_bins, :n_entities].T
-        return {"proposed_team": members & state.proposals.is_legal[row, :n_bins]}
+        members = np.zeros((n_entities, n_bins), np.bool_)
+        if problem.sends_teams:
+            members = state.teams.team[row, :n_bins, :n_entities].T & state.proposals.is_legal[row, :n_bins]
+
+        members.setflags(write=False)
+        return {"proposed_team": members}
 
     def is_idle(self, state: Any, row: int, actions: IntArray) -> bool:
         return bool(state.model.is_over[row])

@@ -11,13 +11,24 @@ from allocenv.checker.future import cuts_at
 from allocenv.core.batch import Batch
 from allocenv.core.problem.transition import EpisodeState
 from allocenv.core.rules.facts import describe_facts
-from allocenv.core.rules.features import gains_of
+from allocenv.core.rules.features import BEST_GAIN, gains_of
 from allocenv.core.solving.replay import replay, states_along
 from allocenv.core.solving.rollout import rollout
-from allocenv.heuristics import GREEDY_UNDER_RULES, greedy, random_legal
+from allocenv.heuristics import GREEDY_UNDER_RULES, first_fit, greedy, random_legal
 from allocenv.problems.registry import spec_of
 from allocenv.utils.errors import UserError
-from tests.support.own_rules import RANDOM, SMALL, VM, Energy, RandomTask, ZonedEnergy, Zones, watts, with_hooks
+from tests.support.own_rules import (
+    COUNTING,
+    RANDOM,
+    SMALL,
+    VM,
+    Energy,
+    RandomTask,
+    ZonedEnergy,
+    Zones,
+    watts,
+    with_hooks,
+)
 
 every_problem = pytest.mark.parametrize("name", RANDOM)
 
@@ -280,6 +291,120 @@ def test_own_data_survives_a_checkpoint_and_a_pickle(name):
 
     for state in (other.state, pickle.loads(pickle.dumps(batch.state))):
         assert values(facts(batch.problem, state)) == values(facts(batch.problem, batch.state))
+
+
+# Data that remembers
+
+
+@every_problem
+def test_a_memory_is_part_of_the_state(name):
+    batch, other = (started(COUNTING[name](**SMALL[name]), seed) for seed in (0, 1))
+    batch.step(first_fit(batch))
+    other.load_state_dict(batch.state_dict())
+    copies = [other, batch.take(np.zeros(1, int)), pickle.loads(pickle.dumps(batch))]
+
+    batch.step(first_fit(batch))
+
+    for copy in copies:
+        assert facts(copy.problem, copy.state).steps == 1
+        copy.step(first_fit(copy))
+        assert values(facts(copy.problem, copy.state)) == values(facts(batch.problem, batch.state))
+
+
+@every_problem
+def test_an_illegal_step_and_a_step_after_the_end_change_no_data(name):
+    batch = started(COUNTING[name](**SMALL[name]))
+    assert batch.step(np.array([[-1, -1]])).illegal[0]
+    assert facts(batch.problem, batch.state).steps == 0
+
+    while not (batch.outcome.terminated[0] or batch.outcome.truncated[0]):
+        batch.step(first_fit(batch))
+    n_steps = facts(batch.problem, batch.state).steps
+    batch.step(np.array([batch.problem.noop_action]))
+
+    assert facts(batch.problem, batch.state).steps == n_steps > 0
+
+
+def test_the_proposed_team_is_the_one_that_leaves():
+    batch = started(RandomTask(**SMALL["task"]))
+    for _ in range(10):
+        before, action = facts(batch.problem, batch.state), first_fit(batch)
+        batch.step(action)
+        has_left = facts(batch.problem, batch.state).last_task != before.last_task
+
+        assert np.array_equal(has_left, np.pad(before.proposed_team, ((0, 0), (0, 1)))[:, action[0, 0]])
+
+
+def test_a_beam_tells_the_orders_of_moves_apart_only_under_a_memory():
+    def keys(problem):
+        return problem.decision_keys(started(problem).state, np.zeros(1, np.int32), np.zeros((1, 2), np.int32))
+
+    assert keys(COUNTING["vm"](**SMALL["vm"])) is None
+    assert keys(Energy(**SMALL["vm"])) is not None
+
+
+HEATING = {
+    "own_data": lambda self, s, rng: {"heat": np.zeros(len(s.cores))},
+    "next_data": lambda self, before, s: {"heat": s.heat + (s.n_vms > before.n_vms)},
+}
+
+
+@pytest.mark.parametrize(
+    ("members", "is_shown"),
+    [
+        ({"own_objective": lambda self, s: watts(s) + np.bincount(s.machine_of, s.machine_of != s.home_of)}, False),
+        ({"own_objective": lambda self, s: watts(s) + s.heat, **HEATING}, False),
+        ({"own_objective": lambda self, s: watts(s), **HEATING}, True),
+        ({"own_objective": lambda self, s: watts(s) + 0.1 * s.moves}, True),
+    ],
+    ids=["by VM", "by memory", "beside a memory", "by move"],
+)
+def test_an_agent_sees_either_the_true_gain_or_none(members, is_shown):
+    batch = started(with_hooks("vm", minimises="cost", **members))
+    roots = batch.observe().slots[0, :, batch.problem.feature_names.slots.index(BEST_GAIN)]
+    vm = np.abs(roots).argmax()
+
+    reward = batch.step([(vm, gains_of(batch.problem, batch.state, 0).best_placement[vm])]).rewards[0]
+
+    assert roots[vm] * abs(roots[vm]) == pytest.approx(reward * is_shown, abs=1e-4)
+    assert roots.any() == is_shown
+
+
+@pytest.mark.parametrize(
+    ("name", "mean_so_far", "as_sum"),
+    [
+        ("storage", lambda s: s.pages_written / max(s.n_served, 1), lambda s: s.pages_written / s.n_requests),
+        ("budget", lambda s: s.n_rollouts / (s.budget * max(s.progress, 1e-9)), lambda s: s.n_rollouts / s.budget),
+    ],
+)
+def test_a_mean_so_far_is_charged_like_a_sum(name, mean_so_far, as_sum):
+    costs = [lambda self, s: mean_so_far(s), lambda self, s: as_sum(s)]
+    (*_, first), (*_, second) = (random_episode(with_hooks(name, added_cost=cost)) for cost in costs)
+
+    assert first.cost == pytest.approx(second.cost)
+    assert first.rewards == pytest.approx(second.rewards)
+
+
+def test_a_price_on_wasted_groups_is_charged_to_those_groups():
+    problem = with_hooks("budget", added_cost=lambda self, s: 100 * (s.n_groups - s.n_mixed).sum() / s.budget)
+    problem, instance, episode = random_episode(problem)
+
+    charges = (replay(problem.without_hooks, instance, episode.actions).rewards - episode.rewards).round(4)
+
+    assert set(charges) == {0, 1}
+    assert charges.sum() > 0
+
+
+def test_greedy_asks_for_the_forbidden_pairs_once_for_each_move():
+    calls = []
+    forbidden = lambda self, s: calls.append(s) or np.zeros((1, 1), bool)  # noqa: E731
+    batch = started(with_hooks("vm", forbidden=forbidden, added_cost=lambda self, s: s.moves))
+    assert batch.problem.sizes  # finding the features takes a call too
+    calls.clear()
+
+    GREEDY_UNDER_RULES.make(batch.problem, np.random.default_rng(0))(batch)
+
+    assert len(calls) == 1
 
 
 # Refusals
