@@ -45,6 +45,7 @@ NAVIGATION = {
         *pages("tutorials", "own_problem", "online", "worked_examples"),
         "Notebook: quickstart <notebooks/01_quickstart>",
         "Notebook: a new problem <notebooks/06_your_own_problem>",
+        "Notebook: changed rules <notebooks/08_changed_rules>",
     ],
     "Environments": [
         *(f"{TITLES[name]} <{page}>" for page, name in PROBLEM_OF_PAGE.items()),
