@@ -28,7 +28,6 @@ from allocenv.evaluation.inputs.subjects import Subject, find_subjects
 from allocenv.evaluation.inputs.train_results import all_runs, runs_apart
 from allocenv.evaluation.kinds import BEAM, NAIVE, SAMPLED
 from allocenv.evaluation.results import Results, ResultsByProblem
-from allocenv.evaluation.running.closing import closing_folder
 from allocenv.evaluation.running.folders import folder_beside_runs, folders_in
 from allocenv.evaluation.running.job import EvaluationJob
 from allocenv.evaluation.running.repeating import evaluate_command
@@ -256,8 +255,8 @@ def evaluate(
     Each agent plays one episode per instance with its most likely actions, and the environment replays every plan to
     check it. Everything but the measured times is reproducible.
 
-    The baselines' results on a built-in problem are kept in the user's cache, and reused for the same instances,
-    parameters, limit and version of the code. Those on a problem or subclass of your own are always computed again.
+    On a built-in problem, the rows of baselines and of agents that run no code of yours are kept in the user's cache.
+    They are reused for the same instances, parameters, weights, limit and version. All others are always played again.
     The variable `ALLOCENV_RESULT_CACHE_MB` limits its size (default: 200), and 0 switches it off.
 
     Args:
@@ -290,7 +289,6 @@ def evaluate(
         samples: gives the row `NAME_sampled` with this many episodes, in place of a time limit. The first is greedy.
         beam_width: gives the row `NAME_beam` with this width, in place of a time limit.
         save: whether the results of runs go into `~evaluations` in their problem's folder, if there is no `out`.
-            The rows that `train` has saved there are then reused, if nothing has changed since.
         show: whether to print the table, even if its files cannot be written.
         details: whether to print it with the scores, the times, the problem's own columns and all notes.
         progress: whether to show a progress bar.
@@ -335,19 +333,21 @@ def evaluate(
     requests = ((SAMPLED, sampled, samples), (BEAM, beam, beam_width))
     searches = {search: size for search, is_asked, size in requests if is_asked or size}
     asks_for_verdicts = agent_groups or subjects[0].runs or len(subjects) > 1
-    baselines, own_rules = parse_against(MAIN if against is None else against, beside_agents=bool(asks_for_verdicts))
+    baselines, users_heuristics = parse_against(
+        MAIN if against is None else against, beside_agents=bool(asks_for_verdicts)
+    )
     if against is None and asks_for_verdicts and not searches:
         baselines = FOR_VERDICT
 
-    rule_groups = {}
-    if own_rules:
+    heuristic_groups = {}
+    if users_heuristics:
         from allocenv.evaluation.inputs.grouping import load_agent_groups
 
-        rule_groups = load_agent_groups(own_rules)
+        heuristic_groups = load_agent_groups(users_heuristics)
 
     def make_job(subject: Subject) -> EvaluationJob:
         groups = subject.agent_groups(agent_groups)
-        if duplicates := rule_groups.keys() & groups.keys():
+        if duplicates := heuristic_groups.keys() & groups.keys():
             raise ArgumentError(f"`against`: an agent is called {min(duplicates)} too; give it another name.")
 
         setting_with = partial(
@@ -361,13 +361,13 @@ def evaluate(
         )
         job = EvaluationJob(
             setting=setting_with(limit),
-            agents=groups | rule_groups,
+            agents=groups | heuristic_groups,
             against=baselines,
             seconds=seconds,
             seed=seed,
             seeds=seeds,
             searches=searches,
-            own_rules=tuple(rule_groups),
+            users_heuristics=tuple(heuristic_groups),
             pretrained_starts=pretrained_starts(groups),
             progress=progress,
         )
@@ -384,10 +384,7 @@ def evaluate(
         if out is not None:
             folders = folders_in(jobs, _expanded(out))
         elif save:
-            folders = [
-                closing_folder(job, reference, subject.evaluations_folder) or folder_beside_runs(subject, job)
-                for subject, job in zip(subjects, jobs, strict=True)
-            ]
+            folders = list(map(folder_beside_runs, subjects, jobs, strict=True))
         return run_jobs(jobs, engine_options, reference, folders, show or details, details)
 
 
@@ -409,9 +406,11 @@ def compare(
         sources: the results of `evaluate`, an output folder of `evaluate`, `train` or `tune`, or a parent folder of
             those. Or a list of any of these.
         by: a parameter in which the evaluations differ, such as `"n_pms"`, or `"instances"`. They then share one table
-            with a column for each value, and one figure.
+            with a column for each value, and one figure. They must agree in their rules, instance set, time limit and
+            other parameters. To let others vary along with it, add their names, as in `"n_pms,max_moves"`.
         metrics: the keys of the problem's `metrics` to show, as a list or a comma-separated string. `"objective"` is
-            one of them. Each mean comes with its paired difference to the reference.
+            one of them. Each mean comes with its paired difference to the reference. With `by`, two metrics are also
+            drawn against each other.
         reference: the baseline for paired differences, as for `evaluate`.
         show: the rows and curves to show, in order, each as `"NAME"` or `"LABEL=NAME"`; by default all.
         details: whether to add all metrics, and to print the runs' validation and each evaluation's full table.
@@ -438,7 +437,7 @@ def compare(
         [entry if isinstance(entry, Results) else _expanded(entry) for entry in given],
         reference=reference,
         show=[show] if isinstance(show, str) else show,
-        by=by and by.removeprefix(PARAMS_PREFIX),
+        by=[name.strip().removeprefix(PARAMS_PREFIX) for name in by.split(",")] if by else [],
         metrics=list(dict.fromkeys(name.strip() for name in names)),
         details=details,
     )
@@ -487,6 +486,9 @@ def watch(
     is_name = isinstance(agent, str) and not os.path.exists(agent)
     baseline = str(agent) if is_name and is_baseline_name(subject.problem_class, str(agent)) else None
     groups = subject.agent_groups({} if baseline else _agent_groups(agent))
+    for record in filter(None, (each.training_record for runs in groups.values() for each in runs)):
+        record.validate_rules(subject.problem_class, f"`watch {subject.problem_name}`")
+
     params_for_files = partial(_params_for_files, subject)
     setting = choose_setting(subject.problem, subject.params, instances, N_CANDIDATES, groups, params_for_files)
     job = EvaluationJob(setting, groups, Against((NAIVE,)), seconds=1.0, seed=0, seeds=1)

@@ -21,14 +21,16 @@ def compare_command(
         str | None,
         typer.Option(
             metavar="PARAMETER",
-            help="Join the evaluations into one table and one figure, with a column for each value of this parameter.",
+            help="Join the evaluations into one table and one figure, with a column for each value of this parameter. "
+            "Any others that differ must follow it, as in n_pms,max_moves.",
         ),
     ] = None,
     metrics: Annotated[
         str | None,
         typer.Option(
             metavar="NAME,...",
-            help="Comma-separated metrics of the problem, or objective, to show with paired differences.",
+            help="Comma-separated metrics of the problem, or objective, to show with paired differences. "
+            "With --by, two are also drawn against each other.",
         ),
     ] = None,
     reference: Reference = None,
