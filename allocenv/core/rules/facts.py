@@ -13,45 +13,44 @@ MEMORY_ADVICE = "To remember something, return it from `own_data`, and update it
 
 
 class Facts:
-    """What is known about one episode at one moment, as read-only attributes. Print it to see names and shapes.
+    """What is known about one episode at one moment, as read-only attributes. Print it to see names and shapes."""
 
-    Attributes:
-        names_read: the names that have been asked for so far.
-    """
-
-    names_read: set[str]
-
-    def __init__(self, values: Mapping[str, Any]) -> None:
-        attributes = self.__dict__
-        attributes["_values"] = values
-        attributes["names_read"] = set()
+    def __init__(self, values: dict[str, Any]) -> None:
+        object.__setattr__(self, "__dict__", values)  # so that reading a fact runs no code of ours
 
     def __getattr__(self, name: str) -> Any:
-        values = self.__dict__.get("_values", {})  # a copy asks for attributes before it has any
-        if name not in values:
-            message = f"`s` has no `{name}`{did_you_mean(name, values)}. It has {', '.join(values)}."
-            raise AttributeError(message, name=name)
-
-        self.names_read.add(name)
-        return values[name]
+        names = list(vars(self))
+        raise AttributeError(f"`s` has no `{name}`{did_you_mean(name, names)}. It has {', '.join(names)}.", name=name)
 
     def __setattr__(self, name: str, value: object) -> None:
         raise UserError(f"`s.{name}` cannot be assigned. {MEMORY_ADVICE}.")
 
+    def __delattr__(self, name: str) -> None:
+        raise UserError(f"`s.{name}` cannot be deleted.")
+
     def __dir__(self) -> list[str]:
-        return list(self._values)
+        return list(vars(self))
 
     def __repr__(self) -> str:
         def describe(value: Any) -> str:
             return f"{value.dtype} {list(value.shape)}" if isinstance(value, np.ndarray) else repr(value)
 
-        return "\n".join(f"{name}: {describe(value)}" for name, value in self._values.items())
+        return "\n".join(f"{name}: {describe(value)}" for name, value in vars(self).items())
 
-    def imagine(self, **changes: Any) -> Facts:
-        """Return the facts of a state that differs in these values. Both record their reads in the same set."""
-        imagined = Facts({**self._values, **changes})
-        vars(imagined)["names_read"] = self.names_read
-        return imagined
+
+class WatchedFacts(Facts):
+    """Facts that add each name that is asked for to a set."""
+
+    __slots__ = ("_names_read",)
+
+    def __init__(self, values: dict[str, Any], names_read: set[str]) -> None:
+        super().__init__(values)
+        object.__setattr__(self, "_names_read", names_read)
+
+    def __getattribute__(self, name: str) -> Any:
+        if name[0] != "_":
+            self._names_read.add(name)
+        return super().__getattribute__(name)
 
 
 def describe_facts(facts_class: type) -> dict[str, str]:

@@ -53,15 +53,15 @@ class Ruling:
         values = record._asdict() | {name: array for name, array in self.data.items() if name[0] != "_"}
         freeze(values)
 
-        self.values: dict[str, Any] = values
+        self.facts = Facts(values)  # the argument of a hook
         self.shape: tuple[int, int] = problem.rule_support.shape(record)
         self.problem = problem
         return self
 
     @property
-    def facts(self) -> Facts:
-        """The argument of a hook."""
-        return Facts(self.values)
+    def values(self) -> dict[str, Any]:
+        """The facts by name."""
+        return vars(self.facts)
 
     @cached_property
     def forbidden(self) -> BoolArray:
@@ -91,7 +91,7 @@ class Ruling:
         """Return the cost whose decrease is rewarded, given the built-in state; see `RuleSupport.foresight`."""
         if self._cost_for_reward is None:
             foresight = self.problem.rule_support.foresight(state, row, self.values)
-            self._cost_for_reward = self._total_cost(self.facts.imagine(**foresight)) if foresight else self.cost
+            self._cost_for_reward = self._total_cost(Facts(self.values | foresight)) if foresight else self.cost
         return self._cost_for_reward
 
     def objective(self, built_in_cost: float) -> float:
@@ -152,52 +152,53 @@ class Ruling:
     def add_own_data(self, instance: Instance) -> None:
         """Add the user's data for the instance. Call this on an episode's first ruling, before anything else."""
         seed = int(fingerprint(self.problem.rule_support.identity(instance)), 16)
-        arrays = self._as_arrays("own_data", self._call("own_data", self.facts, np.random.default_rng(seed)))
+        arrays = {}
 
-        for name in arrays:
+        for name, values in self._call_for_data("own_data", self.facts, np.random.default_rng(seed)).items():
             is_name = isinstance(name, str) and name.isidentifier() and not name.startswith("_")
-            is_taken = name in self.values or name in self.problem.rule_support.proposal_facts
-            if not is_name or is_taken or hasattr(Facts({}), name):
+            if not is_name or name in self.values or name in self.problem.rule_support.proposal_facts:
                 raise self._error("own_data", "names that can follow `s.`, and that `s` does not have yet", repr(name))
-        self._update(arrays)
+            arrays[name] = self._as_array("own_data", name, values)
+        self.data, self.facts = self.data | arrays, Facts(self.values | arrays)
 
     def apply_next_data(self, before: Ruling) -> None:
         """Update the user's data for the step that has led here. Call this before anything else."""
-        arrays = self._as_arrays("next_data", self._call("next_data", before.facts, self.facts))
+        data, facts = self.data.copy(), vars(self.facts).copy()  # other rulings, or the hook, may hold the old ones
 
-        for name, array in arrays.items():
-            old = self.data.get(name)
-            if old is None or name[0] == "_":
+        for name, values in self._call_for_data("next_data", before.facts, self.facts).items():
+            if name not in data or name not in facts:
                 raise self._error("next_data", "names that `own_data` has returned", repr(name))
-            if array.shape != old.shape:
-                raise self._error("next_data", f"the shape {old.shape} of `own_data` as {name!r}", str(array.shape))
-        self._update(arrays)
 
-    def _update(self, arrays: dict[str, Array]) -> None:
-        self.data = {**self.data, **arrays}  # other rulings and earlier facts share the old dictionaries
-        self.values = self.values | arrays
+            array = self._as_array("next_data", name, values)
+            if array.shape != data[name].shape:
+                raise self._error("next_data", f"the shape {data[name].shape} as {name!r}", str(array.shape))
+            data[name] = facts[name] = array
+        self.data, self.facts = data, Facts(facts)
 
-    def _as_arrays(self, hook: str, result: object) -> dict[str, Array]:
-        """Return read-only copies of the data that a hook has returned."""
-        if not isinstance(result, dict | Mapping):  # the first test is much faster
-            raise self._error(hook, "a dictionary with an array for each name", type(result).__name__)
+    def _call_for_data(self, hook: str, s: Facts, other: object) -> Mapping[str, Any]:
+        result = self._call(hook, s, other)
+        if type(result) is dict or isinstance(result, Mapping):  # the first test is much faster
+            return result
+        raise self._error(hook, "a dictionary with an array for each name", type(result).__name__)
 
-        arrays = {}
-        for name, values in result.items():
-            array = np.array(values)
-            if array.dtype.kind == "O":  # as pandas keeps text
-                array = np.array(array.tolist())
+    def _as_array(self, hook: str, name: str, values: Any) -> Array:
+        """Return a read-only copy of an array that a hook has returned."""
+        array = np.array(values)
+        kind = array.dtype.kind
+        has_nan = kind == "f" and array.size > 0 and math.isnan(array.item(array.argmax()))  # `argmax` finds any NaN
 
-            kind = array.dtype.kind
-            if kind not in "biufU":
+        if kind not in "biuf":
+            array = np.array(array.tolist()) if kind == "O" else array  # pandas keeps text as objects
+            if array.dtype.kind not in "biufU":
                 raise self._error(hook, f"an array of numbers, booleans or strings as {name!r}", "other objects")
-            if kind in "fU" and _has_nan(array if kind == "f" else np.array(values, object)):
-                advice = "Look for a name that your file lacks, or for 0 / 0"
-                raise self._error(hook, f"a value for each entry of {name!r}", f"NaN. {advice}")
+            entries = np.array(values, object)  # among strings, NumPy has turned NaN into one
+            has_nan = bool(np.any(entries != entries))
 
-            array.setflags(write=False)
-            arrays[name] = array
-        return arrays
+        if has_nan:
+            advice = "Look for a name that your file lacks, or for 0 / 0"
+            raise self._error(hook, f"a value for each entry of {name!r}", f"NaN. {advice}")
+        array.setflags(False)  # `write`, which takes twice as long by keyword
+        return array
 
     def _call(self, hook: str, *arguments: object) -> Any:
         """Call a hook. The mistakes that it can make with `s` are reported under its name."""
@@ -225,10 +226,6 @@ class Ruling:
 
     def _error(self, hook: str, expected: str, found: str) -> HookError:
         return HookError(f"{self._name(hook)}: expected {expected}, got {found}.")
-
-
-def _has_nan(array: Array) -> bool:
-    return np.count_nonzero(array != array) > 0
 
 
 def ruling_of(problem: Any, state: RuledState, row: int) -> Ruling:

@@ -14,7 +14,7 @@ from allocenv.core.rules.facts import Facts
 from allocenv.core.types import Array, BoolArray, Instance, IntArray, State
 
 #: What an episode keeps beside the simulator's state, by name: the names of its items, and the user's own data.
-type EpisodeData = Mapping[str, Array]
+type EpisodeData = dict[str, Array]
 
 
 class Gains(NamedTuple):

@@ -88,22 +88,23 @@ def _ruled_step(own_step: _Method) -> _Method:
     def step(problem: Any, state: RuledState, actions: IntArray, out: Any, lo: int, hi: int) -> None:
         support = problem.rule_support
         rows = range(lo, hi)
+        built_in = state.built_in
         costs = {row: _cost_for_reward(problem, state, row) for row in rows if problem.changes_objective}
         before = {
             row: ruling_of(problem, state, row)
-            for row in (rows if problem.has_memory else ())
-            if not support.is_idle(state.built_in, row, actions)
+            for row in rows
+            if problem.has_memory and not support.is_idle(built_in, row, actions)
         }
 
         # The problem's own step refuses an action that is out of range, and treats it like any other illegal one.
         if vetoed := [row for row in rows if is_forbidden(problem, state, row, *actions[row].tolist())]:
             actions = actions.copy()
             actions[vetoed] = -1
-        own_step(problem, state.built_in, actions, out, lo, hi)
+        own_step(problem, built_in, actions, out, lo, hi)
 
         for row in rows:
-            state.rulings[row] = Ruling(support.step_data(state.built_in, row, state.rulings[row].data))
-            if row in before and not out.illegal[row]:
+            state.rulings[row] = Ruling(support.step_data(built_in, row, state.rulings[row].data))
+            if row in before and not out.illegal.item(row):
                 ruling_of(problem, state, row).apply_next_data(before[row])
             _adapt(problem, state, row)
             if out.illegal[row] or not problem.changes_objective:
@@ -113,7 +114,7 @@ def _ruled_step(own_step: _Method) -> _Method:
             if problem.has_own_objective:
                 out.rewards[row] = decrease
             else:  # the built-in reward stays, with all that it knows about later effects
-                out.rewards[row] += decrease / support.reward_unit(problem, state.built_in, row)
+                out.rewards[row] += decrease / support.reward_unit(problem, built_in, row)
 
     return step
 

@@ -8,9 +8,8 @@ import numpy as np
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import UNPLACED
 from allocenv.core.rules.support import EpisodeData, RuleSupport
-from allocenv.jit import interpreted
 from allocenv.problems.budget.instances.pool import Instance
-from allocenv.problems.budget.model import ROLLOUTS, UPDATE, VALUE, State, is_over
+from allocenv.problems.budget.model import ROLLOUTS, UPDATE, VALUE, State
 from allocenv.problems.budget.reward import MIN_GROUP, OBJECTIVE_ROLLOUTS
 
 
@@ -77,7 +76,7 @@ class PoolRules(RuleSupport):
         return ("value_per_token",)
 
     def is_idle(self, state: State, row: int, actions: IntArray) -> bool:
-        return bool(interpreted(is_over)(state, row))
+        return bool(state.update.item(row) >= state.n_updates.item(row) or state.steps_left.item(row) <= 0)
 
     def foresight(self, state: State, row: int, values: Mapping[str, Any]) -> dict[str, Any]:
         """Return the whole progress, and the outcomes of this update's groups, as the built-in reward knows them."""

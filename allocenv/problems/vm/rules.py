@@ -7,7 +7,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import has_room
-from allocenv.core.rules.facts import Facts
+from allocenv.core.rules.facts import Facts, WatchedFacts
 from allocenv.core.rules.support import EpisodeData, Gains, RuleSupport
 from allocenv.jit import kernel
 from allocenv.problems.vm.cluster.cluster import Cluster
@@ -101,7 +101,7 @@ class ClusterRules(RuleSupport):
 
     def is_idle(self, state: Any, row: int, actions: IntArray) -> bool:
         """Return whether the action stops. A solver's plan lacks that action, and must be judged like an agent's."""
-        return bool(actions[row, 0] == state.model.movable.shape[1])
+        return bool(actions.item(row, 0) == state.model.movable.shape[1])
 
     def refusal(self, problem: Any) -> str:
         if problem.places_vms:
@@ -131,13 +131,16 @@ class ClusterRules(RuleSupport):
 
         That is exact if a machine's cost depends only on its own amounts and its number of VMs, plus a price on moves.
         """
-        costs = cost_of(facts)
+        names_read: set[str] = set()
+
+        def costs_with(**changes: Any) -> Array:
+            return cost_of(WatchedFacts(vars(facts) | changes, names_read))
+
+        costs = costs_with()
         if costs.ndim == 0:
             return None
 
-        names_read = facts.names_read.copy()
         machine_of, n_vms = facts.machine_of, facts.n_vms
-        facts.names_read.intersection_update(names_read)  # only what the cost reads counts
         used = np.array([facts.used_cores, facts.used_memory, facts.used_gpus])
         shapes, examples, kind_of = np.unique(
             state.model.alloc.shape_of[row, : len(machine_of)], return_index=True, return_inverse=True
@@ -148,8 +151,7 @@ class ClusterRules(RuleSupport):
 
         def gain(new_used: Array, new_n_vms: Array) -> Array:
             cores, memory, gpus = new_used
-            imagined = facts.imagine(used_cores=cores, used_memory=memory, used_gpus=gpus, n_vms=new_n_vms)
-            gains: Array = costs - cost_of(imagined)
+            gains: Array = costs - costs_with(used_cores=cores, used_memory=memory, used_gpus=gpus, n_vms=new_n_vms)
             return gains
 
         # A machine is imagined with the VM only if the sums allow that, since the cost need not be defined beyond them.
@@ -161,10 +163,10 @@ class ClusterRules(RuleSupport):
             arriving = _finite([gain(*after) for after in zip(after_arrival, n_vms + fits, strict=True)])
             leaving = _finite([gain(*after) for after in zip(after_departure, n_vms - holds, strict=True)])
             if "moves" in names_read:
-                leaving += _finite([costs - cost_of(facts.imagine(moves=facts.moves + 1))]).sum()
+                leaving += _finite([costs - costs_with(moves=facts.moves + 1)]).sum()
 
-        users_names = facts.names_read.difference(ClusterFacts._fields)
-        is_complete = "machine_of" not in facts.names_read and not (problem.has_memory and users_names)
+        users_names = names_read.difference(ClusterFacts._fields)
+        is_complete = "machine_of" not in names_read and not (problem.has_memory and users_names)
 
         best_placement = np.full(len(machine_of), -1)
         ranking = np.argsort(-arriving, kind="stable")
