@@ -197,7 +197,7 @@ class Ruling:
         if has_nan:
             advice = "Look for a name that your file lacks, or for 0 / 0"
             raise self._error(hook, f"a value for each entry of {name!r}", f"NaN. {advice}")
-        array.setflags(False)  # `write`, which takes twice as long by keyword
+        array.setflags(False)  # type: ignore[call-arg]  # `write`, which takes twice as long by keyword
         return array
 
     def _call(self, hook: str, *arguments: object) -> Any:
