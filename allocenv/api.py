@@ -365,7 +365,7 @@ def evaluate(
         )
         job = EvaluationJob(
             setting=setting_with(limit),
-            agents=groups | heuristic_groups,
+            agents=groups | subject.on_variants(heuristic_groups),
             against=baselines,
             seconds=seconds,
             seed=seed,

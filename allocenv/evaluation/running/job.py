@@ -32,6 +32,7 @@ from allocenv.evaluation.inputs.setting import Setting, problem_for
 from allocenv.playing.collecting import ShowProgress, no_progress
 from allocenv.playing.runner import Method, MethodRunner, WorkItem
 from allocenv.problems.environment_ids import environment_id_of, is_other_version, recorded_id
+from allocenv.problems.own_rules import rule_defaults
 from allocenv.problems.registry import is_user_defined, registrations, spec_of
 from allocenv.problems.score_scale import scale_methods
 from allocenv.problems.variants import control_of
@@ -208,7 +209,8 @@ class EvaluationJob:
     def outside_training_notes(self) -> list[Note]:
         """Return a caution about the user's agents that trained in another setting."""
         training_params = {name: method.training_params for name, method in self.methods.items()}
-        training_params |= {name: record.config.params_in_training for name, record in self._own_records().items()}
+        for name, record in self._own_records().items():
+            training_params[name] = rule_defaults(record.problem_class) | record.config.params_in_training
 
         problem = self.setting.problem
         names_by_difference: dict[str, list[str]] = {}
