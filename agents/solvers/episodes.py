@@ -6,11 +6,11 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import NamedTuple
 
 from allocenv.agents.acting.agent import Agent, ObservationPolicy
-from allocenv.agents.solvers.views import solver_for_view
+from allocenv.agents.solvers.views import solver_for_view_number
 from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
 from allocenv.agents.two_stage.beam import MAX_WIDTH, BeamSolver
 from allocenv.core import Instance, Problem
-from allocenv.core.problem.interface import in_view
+from allocenv.core.problem.interface import with_view_number
 from allocenv.core.solving.rollout import PolicySolver, episode_player, graph_batch_size, solve_together
 from allocenv.core.solving.solver import BatchSolver, Solution, Solver, SolverOptions
 
@@ -73,13 +73,13 @@ def planning_solver(agent: Agent, problem: Problem) -> Solver:
     Raises:
         UserError: the agent does not fit the problem.
     """
-    view = agent.view_for(problem)
-    policy = agent.policy(in_view(problem, view))
+    view = agent.view_number_for(problem)
+    policy = agent.policy(with_view_number(problem, view))
 
     solver = episode_solver(agent)
     if problem.fully_observable and isinstance(policy, TwoStagePolicy):
         solver = _SingleThreaded(TwoStageSolver(policy.network, trajectories=1, name=agent.name))
-    return solver_for_view(solver, view, problem)
+    return solver_for_view_number(solver, view, problem)
 
 
 def _one_thread() -> AbstractContextManager[None]:

@@ -12,7 +12,7 @@ from allocenv.agents.files.model_cards import HOLDS, ModelCard, model_cards, wei
 from allocenv.agents.nn.definitions import GRAPH_NETWORK, LINEAR_NETWORK, SET_EXTRACTOR, SET_POLICIES, TWO_STAGE_NETWORK
 from allocenv.core import Problem
 from allocenv.core.problem.graph_variants import own_schema, why_no_graph
-from allocenv.core.problem.interface import VIEW, view_of, with_interface
+from allocenv.core.problem.interface import VIEW, view_number_of, with_interface
 from allocenv.core.problem.subclasses import changes_observation
 from allocenv.problems.registry import PROBLEMS, built_in, spec_of
 from allocenv.utils.display.log import warn_once
@@ -59,7 +59,7 @@ def network_of(card: ModelCard) -> str:
 def interface_of(card: ModelCard, problem: Problem) -> dict[str, Any]:
     """Return the `interface_params` of a pretrained agent. It never plays on a heuristic that a user has tuned."""
     untuned = {name: getattr(type(problem), name) for name in spec_of(problem).own_data.tuned_params}
-    view = card["config"]["params"].get(VIEW, view_of(PROBLEMS[card["problem"]]))
+    view = card["config"]["params"].get(VIEW, view_number_of(PROBLEMS[card["problem"]]))
     required = {VIEW: view, **card["offer"]["params"]}
     return untuned | {name: value for name, value in required.items() if name in problem.interface_params}
 

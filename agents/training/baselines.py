@@ -16,7 +16,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.agents.training.validation import INVALID, OBJECTIVE, RETURN, SCORE, Metrics, Validation
-from allocenv.checker.leakage import describe_warning, own_rule_warnings
+from allocenv.checker.leakage import describe_warning, heuristic_warnings
 from allocenv.core import Problem
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.reporting.rows import Row
@@ -118,7 +118,7 @@ def _compute_baselines(
     for register in registrations:
         register()
 
-    warnings = own_rule_warnings(validation.problem, validation.instances)
+    warnings = heuristic_warnings(validation.problem, validation.instances)
     solvers_by_kind = {
         kind: {name: spec for name, spec in solvers.items() if name not in warnings}
         for kind, solvers in _solvers_by_kind(control_of(validation.given_problem)).items()

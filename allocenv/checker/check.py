@@ -12,7 +12,7 @@ from allocenv.checker.findings import ProblemError, fault, finding
 from allocenv.checker.future import N_CHECKED_INSTANCES
 from allocenv.checker.global_rng import temporary_global_rngs
 from allocenv.checker.hooks import validate_hooks
-from allocenv.checker.leakage import describe_warning, own_rule_warnings
+from allocenv.checker.leakage import describe_warning, heuristic_warnings
 from allocenv.checker.lengths import length_notes
 from allocenv.checker.notes import MIN_EPISODES, notes_on
 from allocenv.checker.one_episode import check_methods
@@ -75,7 +75,7 @@ def check_problem(
         with stage("views") as views_limit:
             notes += _check_future(problem)
         with stage("rules") as rules_limit:
-            for name, warning in own_rule_warnings(problem, _sample_instances(problem)).items():
+            for name, warning in heuristic_warnings(problem, _sample_instances(problem)).items():
                 raise ProblemError(describe_warning(name, warning))
         with stage("features"):
             notes += feature_notes(problem)

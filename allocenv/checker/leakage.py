@@ -95,7 +95,7 @@ def leakage_warnings(
     return warnings
 
 
-def own_rule_warnings(problem: Problem, instances: Sequence[Instance]) -> dict[str, str]:
+def heuristic_warnings(problem: Problem, instances: Sequence[Instance]) -> dict[str, str]:
     """Return the `leakage_warnings` of those methods of a user that could set the scale of the score."""
     problem = control_of(problem)
     if has_built_in_solvers(type(problem)):

@@ -62,7 +62,7 @@ class FeatureNames(NamedTuple):
         """The first view that has all columns."""
         return max(_view_of(name) for names in self for name in names)
 
-    def in_view(self, view: int) -> FeatureNames:
+    def with_view_number(self, view: int) -> FeatureNames:
         """Return the columns that a view has. They are the first ones of each array."""
         return FeatureNames._make(tuple(name for name in names if _view_of(name) <= view) for names in self)
 

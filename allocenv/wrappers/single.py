@@ -31,7 +31,7 @@ from allocenv.wrappers.spaces import (
     PLACEMENT,
     action_space,
     observation_space,
-    record_view,
+    record_view_number,
     stop_rule_of,
     two_step_actions,
     two_step_space,
@@ -83,7 +83,7 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
 
         array_space, self.action_space = self._spaces()
         self.observation_space = self._graphs.extend_space(array_space) if self._graphs else array_space
-        record_view(self.observation_space, self.problem)
+        record_view_number(self.observation_space, self.problem)
 
         sizes = self.problem.sizes
         self._label = ObjectiveLabel.of(self.problem)

@@ -9,7 +9,7 @@ import numpy as np
 from gymnasium import spaces
 
 from allocenv.core import Problem, Sizes
-from allocenv.core.problem.interface import view_of
+from allocenv.core.problem.interface import view_number_of
 
 # A user's features may have any unit. The bound is finite because environment checkers reject infinity.
 FEATURE_BOUND = 1e12
@@ -47,13 +47,13 @@ def observation_space(sizes: Sizes) -> spaces.Dict:
     return state_space(sizes) if sizes.slots > 1 else two_step_space(sizes)
 
 
-def record_view(space: spaces.Space[Any], problem: Problem) -> None:
+def record_view_number(space: spaces.Space[Any], problem: Problem) -> None:
     """Note the problem's `view` in its observation space, which Stable-Baselines3 stores with a model."""
-    vars(space)[_VIEW_ATTRIBUTE] = view_of(problem)
+    vars(space)[_VIEW_ATTRIBUTE] = view_number_of(problem)
 
 
-def recorded_view(space: spaces.Space[Any]) -> int | None:
-    """Return the view that `record_view` has noted, if any."""
+def recorded_view_number(space: spaces.Space[Any]) -> int | None:
+    """Return the view that `record_view_number` has noted, if any."""
     view: int | None = getattr(space, _VIEW_ATTRIBUTE, None)
     return view
 

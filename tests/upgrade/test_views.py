@@ -162,7 +162,7 @@ def test_a_view_has_the_columns_up_to_its_number():
     names = FeatureNames(table.descriptions, ("bin",), (), ())
 
     assert columns == [0, 1, 2]
-    assert [len(names.in_view(view).slots) for view in (1, 2, 3)] == [1, 2, 4]
+    assert [len(names.with_view_number(view).slots) for view in (1, 2, 3)] == [1, 2, 4]
     assert names.newest_view == 3
     with pytest.raises(ValueError, match="must precede"):
         table.add("fifth")

@@ -16,7 +16,7 @@ def with_interface(problem: Any, interface: Mapping[str, object]) -> Problem:
     return result
 
 
-def view_of(problem: Problem | type[Problem]) -> int | None:
+def view_number_of(problem: Problem | type[Problem]) -> int | None:
     """Return the parameter `view` of a problem, or its default in a class; None if it has no such parameter.
 
     That parameter says what a built-in problem shows. A view never changes, so stored agents can keep theirs.
@@ -24,6 +24,6 @@ def view_of(problem: Problem | type[Problem]) -> int | None:
     return cast(int, getattr(problem, VIEW)) if VIEW in problem.interface_params else None
 
 
-def in_view(problem: Problem, view: int | None) -> Problem:
+def with_view_number(problem: Problem, view: int | None) -> Problem:
     """Return the problem with this `view`; with None, as it is. Raises UserError if it rejects the view."""
     return problem if view is None else with_interface(problem, {VIEW: view})

@@ -57,7 +57,10 @@ def test_a_schedule_in_bytecode_is_skipped(tmp_path, monkeypatch):
 def test_a_file_keeps_the_view_of_its_training(make, own_view, other_view, tmp_path):
     MaskablePPO(allocenv.SetPolicy, make("task", view=own_view)).save(tmp_path / "model.zip")
 
-    assert allocenv.load(tmp_path / "model.zip").view_for(allocenv.make_problem("task", view=other_view)) == own_view
+    assert (
+        allocenv.load(tmp_path / "model.zip").view_number_for(allocenv.make_problem("task", view=other_view))
+        == own_view
+    )
 
 
 @pytest.mark.parametrize(("name", "view", "n_warnings"), [("old", 1, 0), ("new", 2, 1)])
@@ -66,5 +69,5 @@ def test_a_file_without_a_view_gets_the_only_possible_one_or_a_warning(name, vie
     del model.observation_space.allocenv_view
     saved_by_older_python(model, tmp_path / "old.zip")
 
-    assert allocenv.load(tmp_path / f"{name}.zip").view_for(allocenv.make_problem("task")) == view
+    assert allocenv.load(tmp_path / f"{name}.zip").view_number_for(allocenv.make_problem("task")) == view
     assert caplog.text.count("write view=1") == n_warnings
