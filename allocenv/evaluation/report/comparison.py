@@ -4,6 +4,7 @@ import logging
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -32,6 +33,7 @@ from allocenv.evaluation.tables.text import (
 from allocenv.evaluation.tables.trainings import commands_of
 from allocenv.utils.display.console import print_lines, printed_text
 from allocenv.utils.display.escaping import markdown_text
+from allocenv.utils.display.plotting import to_png
 from allocenv.utils.errors import ArgumentError, UserError
 from allocenv.utils.files.io import write_together
 from allocenv.utils.files.ownership import OutputFiles, write_sealed
@@ -99,7 +101,7 @@ class Comparison:
         """
         if self.series is None:
             raise UserError("This figure needs `by`. For the learning curves, call allocenv.plot_curves.")
-        return series_chart.series_figure(self.series, self._series_metrics, self.reference)
+        return _shown_in_notebooks(series_chart.series_figure(self.series, self._series_metrics, self.reference))
 
     def trade_off_figure(self) -> "Figure":
         """Return the figure of one metric against another, with a line for each method through the values of `by`.
@@ -109,7 +111,7 @@ class Comparison:
         """
         if self.series is None or len(self.metrics) != 2:
             raise UserError("This figure needs `by`, and two `metrics`: one for each axis.")
-        return series_chart.trade_off_figure(self.series, self.metrics, self.reference)
+        return _shown_in_notebooks(series_chart.trade_off_figure(self.series, self.metrics, self.reference))
 
     def print(self, console: Console) -> None:
         """Print the tables, and what was left out."""
@@ -207,6 +209,12 @@ class Comparison:
     def _series_doubts(self, series: Series) -> list[str]:
         by_header = {f"{series.parameter}={value}": doubts(results) for value, results in series.evaluations.items()}
         return with_their_columns(by_header)
+
+
+def _shown_in_notebooks(figure: Figure) -> Figure:
+    """Let a notebook show the figure. By itself, it does so only once pyplot has been used."""
+    vars(figure)["_repr_png_"] = partial(to_png, figure)
+    return figure
 
 
 def _paths_beside(html: Path, ending: str, csv_header: str, *further_endings: str) -> list[Path]:

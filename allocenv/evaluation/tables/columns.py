@@ -15,6 +15,7 @@ from allocenv.core.reporting.differences import format_difference, format_tie
 from allocenv.core.reporting.score import Verdict, score_decimals
 from allocenv.evaluation.analysis.result_data import ResultData
 from allocenv.evaluation.analysis.summary import MethodSummary, gap_unit, mean_cost, mean_gap, row_gaps, shown_summaries
+from allocenv.evaluation.kinds import INITIAL
 from allocenv.evaluation.tables.trainings import decisions_of
 from allocenv.utils.frozen import computed_once
 
@@ -55,7 +56,7 @@ def name_cell(summary: MethodSummary, results: ResultData, warning: str | None, 
 def checkpoint_remark(results: ResultData, method: str) -> str:
     """Return a remark if a trained agent plays with an earlier checkpoint than its last; otherwise nothing."""
     checkpoints = results.checkpoints.get(method, ())
-    if _count_untrained(checkpoints) == len(checkpoints):
+    if _count_untrained(checkpoints) == len(checkpoints) or results.kinds.get(method) == INITIAL:
         return ""
     steps = [(checkpoint.step, checkpoint.last_step) for checkpoint in checkpoints]
     return describe_earlier_checkpoints(steps, checkpoints[0].unit)

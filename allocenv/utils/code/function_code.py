@@ -20,8 +20,8 @@ type _Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 
 _IGNORED_FIELDS = ("annotation", "returns", "type_params", "type_comment", "ctx")
 
-# The script may be edited later, and a worker has no notebook's cells.
-_checksums = WeakKeyDictionary[FunctionType, str]()
+# The script may be edited later, and a worker has no notebook's cells. IPython's autoreload replaces a function's code.
+_checksums = WeakKeyDictionary[FunctionType, tuple[CodeType, str]]()
 
 
 def code_checksum(function: FunctionType) -> str:
@@ -30,17 +30,17 @@ def code_checksum(function: FunctionType) -> str:
     It is that of the bytecode if there is no source, as after `exec`, or if the function's source has been edited since
     it was run.
     """
-    if function not in _checksums:
+    code, code_hash = _checksums.get(function, (None, ""))
+    if code is not function.__code__:
         definition = _find_definition(function)
-        _checksums[function] = checksum(
-            ascii(_bytecode(function.__code__) if definition is None else _syntax(definition))
-        )
-    return _checksums[function]
+        code_hash = checksum(ascii(_bytecode(function.__code__) if definition is None else _syntax(definition)))
+        adopt_checksum(function, code_hash)
+    return code_hash
 
 
 def adopt_checksum(function: FunctionType, code_hash: str) -> None:
     """Give a function that has come from another process the `code_checksum` that it has there."""
-    _checksums[function] = code_hash
+    _checksums[function] = function.__code__, code_hash
 
 
 def nested_code(code: CodeType) -> Iterator[CodeType]:

@@ -237,6 +237,7 @@ def test_two_metrics_are_drawn_against_each_other(tmp_path):
     assert (axes.get_xlabel(), axes.get_ylabel()) == ("cost ↓", "energy_kwh")
     assert {"3", "100"} <= {text.get_text() for text in axes.texts}
     assert tmp_path / "r_by_n_hosts_trade_off.pdf" in comparison.files
+    assert axes.figure._repr_png_().startswith(b"\x89PNG")
     with pytest.raises(allocenv.UserError, match="two `metrics`"):
         allocenv.compare(SIZES, by="n_hosts").trade_off_figure()
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from allocenv.utils.code.function_code import code_checksum
 from allocenv.utils.code.source_files import is_own_module
 from allocenv.utils.code.source_fingerprint import source_fingerprint
 
@@ -119,3 +120,16 @@ def test_in_a_notebook_only_what_the_class_refers_to_counts(word):
 @pytest.mark.parametrize("name", ["allocenv.core", "numpy.random", "json", "sys", "os.path", "builtins"])
 def test_libraries_are_not_the_users_own(name):
     assert not is_own_module(name)
+
+
+def test_a_function_whose_code_is_replaced_as_by_autoreload_gets_another_hash():
+    def price():
+        return 1
+
+    def edited_price():
+        return 2
+
+    before = code_checksum(price)
+    price.__code__ = edited_price.__code__
+
+    assert code_checksum(price) != before
