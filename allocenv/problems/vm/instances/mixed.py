@@ -1,4 +1,4 @@
-"""The source `mixed`, on which one agent learns to free both cores and GPUs.
+"""The sources `mixed` and `blended`, on which one agent learns to free both cores and GPUs.
 
 The clusters of one problem share their resources and the objective. But the graph shows only amounts in chunks, so a
 GPU looks just like a NUMA node of one chunk. GPU clusters therefore join the others in that form: to free 16 cores in
@@ -12,6 +12,7 @@ from math import ceil, comb
 import numpy as np
 
 from allocenv.problems.vm.cluster.cluster import Cluster
+from allocenv.problems.vm.instances.calibrated import calibrated_cluster
 from allocenv.problems.vm.instances.families import MAX_NODES, RESOURCES, VariedSource
 from allocenv.problems.vm.instances.gpu_clusters import GPU, MAX_GPUS, WHOLE_GPU, GpuSource
 from allocenv.problems.vm.instances.scheduled import CHUNK, ScheduledSource
@@ -19,6 +20,9 @@ from allocenv.problems.vm.model import Dimensions
 
 SHARES = (0.5, 0.25, 0.25)  # of `MixedSource.sources`
 VARIED_PMS_FRACTION = 0.7  # of `n_pms`; these clusters have room everywhere, and so the largest graphs
+
+CALIBRATED_SHARE = 1 / 3  # of the clusters of `BlendedSource`
+CALIBRATED_PMS_FRACTIONS = (0.4, 0.6)  # of `n_pms`: the fewest and the most machines of such a cluster
 
 HOST_RESOURCES = ("host_cpu", "host_memory")
 N_CELL_ROWS = MAX_GPUS * len(RESOURCES)
@@ -44,7 +48,7 @@ class MixedSource:
     def example(self) -> Cluster:
         return with_common_resources(self.sources[0].example)
 
-    @property
+    @cached_property
     def max_dims(self) -> Dimensions:
         largest = Dimensions._make(map(max, *(source.max_dims for source in self.sources), strict=True))
         return largest._replace(resources=N_ROWS, variants=comb(MAX_GPUS, MAX_NODES))
@@ -54,8 +58,20 @@ class MixedSource:
         return with_common_resources(source.sample_instance(rng))
 
 
+@dataclass(frozen=True)
+class BlendedSource(MixedSource):
+    """A source of mixed clusters and of calibrated ones, which are the problem's default."""
+
+    def sample_instance(self, rng: np.random.Generator) -> Cluster:
+        if rng.random() >= CALIBRATED_SHARE:
+            return super().sample_instance(rng)
+
+        n_pms = ceil(self.n_pms * rng.uniform(*CALIBRATED_PMS_FRACTIONS))
+        return with_common_resources(calibrated_cluster(n_pms, rng).truncated(self.max_dims.vms))
+
+
 def with_common_resources(cluster: Cluster) -> Cluster:
-    """Return a cluster of one of the three sources with the cells and resources of the mix. What it lacks is zero."""
+    """Return a cluster of one of these sources with the cells and resources of the mix. What it lacks is zero."""
     width = len(RESOURCES)
     capacity = np.zeros((N_ROWS, cluster.n_pms), np.int32)
     shape_demand = np.zeros((len(cluster.shape_nodes), width + len(HOST_RESOURCES)), np.int32)

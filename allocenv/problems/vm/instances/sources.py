@@ -12,7 +12,7 @@ from allocenv.problems.vm.cluster.cluster import Cluster
 from allocenv.problems.vm.instances.calibrated import CALIBRATIONS, calibrated_cluster, churned_cluster
 from allocenv.problems.vm.instances.families import FAMILIES, VariedSource, family_cluster
 from allocenv.problems.vm.instances.gpu_clusters import GpuSource
-from allocenv.problems.vm.instances.mixed import MixedSource
+from allocenv.problems.vm.instances.mixed import BlendedSource, MixedSource
 from allocenv.problems.vm.instances.overfull import OverfullSource
 from allocenv.problems.vm.instances.scheduled import ScheduledSource
 from allocenv.problems.vm.model import Dimensions, dimensions_of
@@ -25,7 +25,7 @@ from allocenv.utils.hashing import fingerprint
 
 REAL_SNAPSHOTS = ("medium", "large")
 GOOGLE_PARTS = {"google": "test", "google_validation": "validation", "google_training": "training"}  # their folders
-GENERATORS = (*CALIBRATIONS, "varied", "scheduled", "mixed", *FAMILIES, "gpus", "gridlocked", "t1")
+GENERATORS = (*CALIBRATIONS, "varied", "scheduled", "mixed", "blended", *FAMILIES, "gpus", "gridlocked", "t1")
 SOURCE_NAMES = (*GENERATORS, *REAL_SNAPSHOTS, *GOOGLE_PARTS)
 
 # A generated cluster may have up to MAX_VMS_FACTOR * (the example's VM count) + EXTRA_VMS VMs.
@@ -125,6 +125,8 @@ def find_source(names: Sequence[str], n_pms: int, places_vms: bool = False) -> S
         return ScheduledSource(n_pms)
     if name == "mixed":
         return MixedSource(n_pms)
+    if name == "blended":
+        return BlendedSource(n_pms)
     if name in FAMILIES:
         generate = partial(family_cluster, FAMILIES[name], n_pms)
         return GeneratedSource(generate(np.random.default_rng(0)), generate)

@@ -1,11 +1,11 @@
-"""The sources `scheduled` and `mixed`, on which the default agent trains."""
+"""The sources `scheduled`, `mixed` and `blended`, on which the default agent trains."""
 
 import numpy as np
 import pytest
 
 from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
-from allocenv.problems.vm.instances.mixed import with_common_resources
+from allocenv.problems.vm.instances.mixed import CALIBRATED_SHARE, with_common_resources
 from allocenv.problems.vm.instances.scheduled import CHUNK
 from allocenv.problems.vm.problem import VMRescheduling
 
@@ -17,7 +17,7 @@ def start(cluster, objective):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("source", ["scheduled", "mixed"])
+@pytest.mark.parametrize("source", ["scheduled", "mixed", "blended"])
 @pytest.mark.parametrize("n_pms", [1, 40])
 def test_clusters_keep_their_capacities_and_fit_the_state(source, n_pms):
     problem = VMRescheduling(source, n_pms)
@@ -51,8 +51,20 @@ def test_the_mix_has_gpu_clusters_and_anti_affinity():
 
 
 @pytest.mark.slow
+def test_only_the_blend_has_the_sizes_of_the_default_clusters():
+    def share_of_default_sizes(source):
+        sizes = VMRescheduling().sample_instance(np.random.default_rng(0)).shape_demand
+        clusters = VMRescheduling(source, 30).validation_instances(90)
+        return np.mean([np.array_equal(cluster.shape_demand[:, :2], sizes) for cluster in clusters])
+
+    assert share_of_default_sizes("mixed") == 0
+    assert share_of_default_sizes("blended") == pytest.approx(CALIBRATED_SHARE, abs=0.15)
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
-    ("source", "objective"), [("scheduled", "cpu:16"), ("varied", "cpu:16"), ("gridlocked", "gpu:1")]
+    ("source", "objective"),
+    [("scheduled", "cpu:16"), ("varied", "cpu:16"), ("gridlocked", "gpu:1"), ("calibrated", "cpu:16")],
 )
 def test_a_cluster_has_the_same_graphs_and_rewards_in_the_mix(source, objective):
     rng = np.random.default_rng(0)
