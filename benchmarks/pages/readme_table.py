@@ -3,12 +3,13 @@
 python -m benchmarks.pages.readme_table FOLDER [PROBLEM...]
 
 The runs have the default configs and fresh seeds. A run that is already in the folder is not repeated.
-With `--agent`, only that agent is measured again, on the stored seeds.
+With `--agent`, only that agent is measured again.
 """
 
 import argparse
 import json
 import re
+from itertools import product
 from pathlib import Path
 from statistics import fmean
 from typing import Any, NamedTuple
@@ -78,7 +79,8 @@ def with_agent_measured(figures: dict[str, Any], agent: str, new_figures: dict[s
     by_method = {
         key: figures[key] | {agent: new_figures[key][agent]} for key in ("objectives", "differences", "verdicts")
     }
-    return figures | by_method | {f"commit of {agent}": new_figures["commit"]}
+    origin = {f"{key} of {agent}": new_figures[key] for key in ("commit", "first_seed")}
+    return figures | by_method | origin
 
 
 def difference_or_tie(difference: Interval, heuristic_cost: float) -> str:
@@ -123,6 +125,9 @@ def long_table() -> str:
         "For MaskablePPO, train `vm/maskable_ppo` and so on, "
         f"with the same `--seed` and `--seeds {N_SEEDS['maskable_ppo']}`."
     )
+    for problem, agent in product(PROBLEMS, N_SEEDS):
+        if first_seed := stored[problem].get(f"first_seed of {agent}"):
+            footer += f" The runs of `{problem}/{agent}` have `--seed {first_seed}` instead."
     return f"{markdown_grid(headers, list(zip(*columns, strict=True)))}\n\n{footer}\n"
 
 
@@ -152,14 +157,13 @@ def main() -> None:
     parser.add_argument("--agent", choices=N_SEEDS, help="default: both")
     arguments = parser.parse_args()
 
+    (first_seed,) = fresh_seeds(provenance()["commit"], 1)
     for problem in arguments.problems or PROBLEMS:
         stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8")) if FIGURES_FILE.exists() else {}
         if agent := arguments.agent:
-            first_seed = stored[problem]["first_seed"]
             new_figures = measure(problem, {agent: N_SEEDS[agent]}, first_seed, arguments.folder, arguments.processes)
             figures = with_agent_measured(stored[problem], agent, new_figures)
         else:
-            (first_seed,) = fresh_seeds(provenance()["commit"], 1)
             figures = measure(problem, N_SEEDS, first_seed, arguments.folder, arguments.processes)
             record_basis(f"readme/{problem}", problem, uses_pretrained=False)
         write_atomically(FIGURES_FILE, json.dumps(stored | {problem: figures}, indent=1) + "\n")
