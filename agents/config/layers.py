@@ -53,6 +53,9 @@ OWN_DATA = "own_data."
 #: A TOML file; a built-in config such as `vm/vmr2l`; a problem, alone or with an agent; or the tables of a file.
 type ConfigSource = str | os.PathLike[str] | Mapping[str, Any]
 
+#: Values that built-in configs have had. In a user's copy from that time, they are no edits.
+_EARLIER_VALUES = {"vm/two_stage": {"train_params.source": "mixed", "train.total_steps": 25_600}}
+
 
 class Layer(NamedTuple):
     """Changes to a config by dotted key, and what error messages call their origin."""
@@ -267,6 +270,7 @@ def _edits_of_copy(copy: ConfigTables) -> dict[str, Any]:
 
     entries, original = as_entries(copy.tables), as_entries(read_config(name).tables)
     edited_keys = {key for key, value in entries.items() if key not in original or original[key] != value} - {INHERIT}
+    edited_keys -= {key for key, value in _EARLIER_VALUES.get(name, {}).items() if entries.get(key) == value}
 
     # The file shows these beside an edited parameter, so they must stay in force.
     edited_keys |= {f"train_{key}" for key in edited_keys if key.startswith("params.")}

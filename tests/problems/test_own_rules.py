@@ -264,7 +264,7 @@ def test_a_subclass_shares_its_table_only_if_it_cannot_have_changed_the_rules():
 def test_only_another_objective_leaves_the_mixed_source():
     sources = [RunConfig.load(f"{MODULE}:{name}").make_problem().source for name in ("Zones", "Energy")]
 
-    assert sources == ["mixed", "calibrated"]
+    assert sources == ["blended", "calibrated"]
 
 
 @pytest.mark.slow

@@ -113,7 +113,8 @@ class ClusterRules(RuleSupport):
         return ""
 
     def suits_training(self, problem_class: Any, source: object) -> bool:
-        return not (problem_class.changes_objective and source == "mixed")  # its sizes vary for the sake of chunks
+        # The sizes of these sources vary for the sake of chunks.
+        return not (problem_class.changes_objective and source in ("mixed", "blended"))
 
     def adapts(self, problem: Any) -> bool:
         return bool(problem.shows_drains)

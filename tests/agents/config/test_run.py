@@ -6,6 +6,7 @@ from allocenv.agents.config import ConfigError, RunConfig, TrainConfig, format_a
 from allocenv.agents.config.catalog import config_names, find_config
 from allocenv.agents.config.toml import format_toml, read_toml
 from allocenv.utils.errors import InputError
+from tests.support.paths import ROOT
 
 SMALL_CONFIG = """
 problem = "vm"
@@ -224,3 +225,12 @@ def test_a_stored_config_that_names_storages_guard_still_loads(tmp_path):
     (tmp_path / "config.toml").write_text(format_toml(stored))
 
     assert RunConfig.load(tmp_path / "config.toml").to_dict() == config.to_dict()
+
+
+def test_the_earlier_values_in_an_unedited_copy_are_no_edits(tmp_path):
+    text = (ROOT / "configs" / "vm" / "two_stage.toml").read_text("utf-8")
+    copy = tmp_path / "copy.toml"
+    copy.write_text(text.replace('source = "blended"', 'source = "mixed"'), "utf-8")
+
+    assert RunConfig.load(copy).params_in_training["source"] == "mixed"
+    assert RunConfig.load(copy, {"params.source": "roomy"}).params_in_training["source"] == "roomy"

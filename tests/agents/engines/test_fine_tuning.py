@@ -36,7 +36,7 @@ def test_a_size_is_kept_with_its_value_in_training():
     config = second_round("vm", first).config
 
     assert config.params == {"n_pms": 200, "max_moves": 3}
-    assert config.train_params == {"source": "mixed", "n_pms": 10}
+    assert config.train_params == {"source": "blended", "n_pms": 10}
     assert second_round("vm", first, {"n_pms": 30}).config.params_in_training["n_pms"] == 30
 
 
