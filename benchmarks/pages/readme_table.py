@@ -2,25 +2,29 @@
 
 python -m benchmarks.pages.readme_table FOLDER [PROBLEM...]
 
-The runs have the default configs and fresh seeds. A run that is already in the folder is not repeated.
+The runs have the default configs and fresh seeds, but MaskablePPO gets at least as many decisions as our agent.
+A run that is already in the folder is not repeated.
 With `--agent`, only that agent is measured again.
 """
 
 import argparse
 import json
 import re
-from itertools import product
 from pathlib import Path
 from statistics import fmean
 from typing import Any, NamedTuple
 
 import allocenv
+from allocenv.agents.config import RunConfig
+from allocenv.agents.files.model_cards import model_cards
+from allocenv.agents.registry import agent_class
 from allocenv.core.reporting.decimals import format_number
 from allocenv.core.reporting.differences import NOT_SIGNIFICANT, format_difference
 from allocenv.core.reporting.score import ObjectiveLabel
 from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.analysis.summary import best_rule, summarize, values_by_run
 from allocenv.evaluation.tables.text import markdown_grid
+from allocenv.evaluation.tables.trainings import decisions_of
 from allocenv.utils.code.provenance import provenance
 from allocenv.utils.files.io import write_atomically
 from benchmarks.leaderboard.cells import fresh_seeds
@@ -48,13 +52,24 @@ PROBLEMS = {
 }
 
 
+def longer_training(problem: str, agent: str) -> int | None:
+    """Return the decisions of our agent's default config if this agent's has fewer, and otherwise None."""
+
+    def decisions(name: str) -> int:
+        config = RunConfig.load(f"{problem}/{name}")
+        return agent_class(name).step_unit(config.make_problem()).count(config.train.total_steps)
+
+    return decisions("two_stage") if decisions(agent) < decisions("two_stage") else None
+
+
 def measure(
     problem: str, n_seeds_by_agent: dict[str, int], first_seed: int, folder: Path, processes: int | None
 ) -> dict[str, Any]:
     """Train all seeds of the agents, and return the figures of their evaluation."""
     runs = {}
     for agent, n_seeds in n_seeds_by_agent.items():
-        result = allocenv.train(f"{problem}/{agent}", seed=first_seed, seeds=n_seeds, out=folder, processes=processes)
+        options = {"steps": longer_training(problem, agent), "seed": first_seed, "seeds": n_seeds}
+        result = allocenv.train(f"{problem}/{agent}", **options, out=folder, processes=processes)
         runs[agent] = [run.folder for run in result.runs]
 
     results = allocenv.evaluate(problem, runs, processes=processes)
@@ -69,15 +84,17 @@ def measure(
         "objectives": {
             method: natural(values_by_run(results, method).mean(axis=(1, 2))).tolist() for method in results.methods
         },
+        "decisions": {agent: decisions_of(results, agent) for agent in runs},
         "differences": {summary.method: [*summary.difference] for summary in summarize(results)},
         "verdicts": {summary.method: summary.verdict for summary in summarize(results)},
     }
 
 
 def with_agent_measured(figures: dict[str, Any], agent: str, new_figures: dict[str, Any]) -> dict[str, Any]:
-    """Return a problem's figures, with those of one agent taken from a new measurement."""
+    """Return a problem's figures, with those of one agent and of the pretrained one taken from a new measurement."""
     by_method = {
-        key: figures[key] | {agent: new_figures[key][agent]} for key in ("objectives", "differences", "verdicts")
+        key: figures[key] | {name: value for name, value in new_figures[key].items() if name in (agent, "pretrained")}
+        for key in ("objectives", "decisions", "differences", "verdicts")
     }
     origin = {f"{key} of {agent}": new_figures[key] for key in ("commit", "first_seed")}
     return figures | by_method | origin
@@ -108,27 +125,28 @@ def short_table() -> str:
 
 
 def long_table() -> str:
-    """Return what the README leaves out, with a column for each problem, followed by the command that repeats it."""
+    """Return what the README leaves out, with a row for each problem and agent, and the commands that repeat it."""
     stored = json.loads(FIGURES_FILE.read_text(encoding="utf-8"))
+    cards = model_cards()
 
-    headers = ["", *PROBLEMS]
-    columns = [["naive", "heuristic", *(f"{agent}: its seeds" for agent in N_SEEDS), "maskable_ppo vs. heuristic"]]
+    rows, commands = [], []
     for problem, shown in PROBLEMS.items():
         figures = stored[problem]
-        ranges = [_range(figures, agent, shown.decimals) for agent in N_SEEDS]
-        difference = format_difference(*_difference(figures, "maskable_ppo"))
-        columns.append([figures["naive"], figures["heuristic"], *ranges, difference])
+        title = f"{problem}: {figures['heuristic']}"
+        decisions = figures["decisions"] | {"pretrained": cards[f"{problem}_two_stage"]["validation"]["decisions"]}
 
-    command = f"allocenv train {' '.join(PROBLEMS)} --seed {stored['vm']['first_seed']} --seeds {N_SEEDS['two_stage']}"
-    footer = (
-        f"To repeat it, run `{command}` and then `allocenv evaluate runs`. "
-        "For MaskablePPO, train `vm/maskable_ppo` and so on, "
-        f"with the same `--seed` and `--seeds {N_SEEDS['maskable_ppo']}`."
-    )
-    for problem, agent in product(PROBLEMS, N_SEEDS):
-        if first_seed := stored[problem].get(f"first_seed of {agent}"):
-            footer += f" The runs of `{problem}/{agent}` have `--seed {first_seed}` instead."
-    return f"{markdown_grid(headers, list(zip(*columns, strict=True)))}\n\n{footer}\n"
+        for agent in (*N_SEEDS, "pretrained"):
+            difference = format_difference(*_difference(figures, agent))
+            rows.append([title, agent, f"{decisions[agent]:,.0f}", _range(figures, agent, shown.decimals), difference])
+            title = ""
+
+        for agent, n_seeds in N_SEEDS.items():
+            seed = figures.get(f"first_seed of {agent}", figures["first_seed"])
+            length = f" --steps {steps}" if (steps := longer_training(problem, agent)) else ""
+            commands.append(f"allocenv train {problem}/{agent} --seed {seed} --seeds {n_seeds}{length}")
+
+    table = markdown_grid(["problem: its heuristic", "agent", "decisions", "objective", "vs. heuristic"], rows)
+    return "\n".join([table, "", "```sh", *commands, "allocenv evaluate runs", "```", ""])
 
 
 def _label(figures: dict[str, Any]) -> ObjectiveLabel:
@@ -146,7 +164,7 @@ def _difference(figures: dict[str, Any], method: str) -> tuple[Interval, float]:
 
 def _range(figures: dict[str, Any], method: str, decimals: int) -> str:
     values = figures["objectives"][method]
-    return f"{format_number(min(values), decimals)} to {format_number(max(values), decimals)}"
+    return " to ".join(dict.fromkeys(format_number(end(values), decimals) for end in (min, max)))
 
 
 def main() -> None:
@@ -165,7 +183,7 @@ def main() -> None:
             figures = with_agent_measured(stored[problem], agent, new_figures)
         else:
             figures = measure(problem, N_SEEDS, first_seed, arguments.folder, arguments.processes)
-            record_basis(f"readme/{problem}", problem, uses_pretrained=False)
+            record_basis(f"readme/{problem}", problem)
         write_atomically(FIGURES_FILE, json.dumps(stored | {problem: figures}, indent=1) + "\n")
 
 
