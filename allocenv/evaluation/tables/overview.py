@@ -35,8 +35,8 @@ from allocenv.utils.display.escaping import markdown_text
 from allocenv.utils.display.spelling import shortest_names
 
 TEXT_COLUMNS = ("problem", "objective", "agent")
-# In this order, they give way if the table would wrap.
-DISPENSABLE_COLUMNS = ("naive", "pretrained", "heuristic", "vs. naive")
+# In this order, they give way if the table would wrap. The objectives then stand below it.
+DISPENSABLE_COLUMNS = ("naive", "pretrained", "heuristic", "vs. naive", "objective")
 
 
 class OverviewRow(NamedTuple):
@@ -268,6 +268,11 @@ def terminal_table(overview: Overview, width: int) -> Table:
             columns.pop(header, None)
 
     table = Table(box=box.SIMPLE_HEAD, show_edge=False, pad_edge=False, collapse_padding=True)
+    if "objective" not in columns:
+        objectives = dict(row[:2] for row in overview.rows)
+        table.caption = f"\nObjectives: {_with_their_problems(objectives)}."
+        table.caption_justify, table.caption_style = "left", "none"
+
     for header in columns:
         if header in TEXT_COLUMNS:
             table.add_column(header, overflow="fold")

@@ -1,6 +1,7 @@
 """The table of several evaluations, and what an agent does differently from the rule."""
 
 import io
+import re
 from dataclasses import replace
 
 import numpy as np
@@ -99,7 +100,7 @@ def test_no_row_wraps_beside_long_names_and_an_earlier_checkpoint(width):
     costs = {"greedy": [-1, -1], "rule": [-2, -2], "mine": [-2, -2.3], "maskable_ppo": [-1.5, -1.7]}
     results = replace(
         results_of("storage", **costs),
-        objective="value per 100 rollouts",
+        objective="value per unit of tokens, less their price",
         higher_is_better=True,
         kinds=KINDS | {"maskable_ppo": "yours"},
         checkpoints={"mine": (CheckpointInfo(True, 14_400, 25_600, 25_600),)},
@@ -108,8 +109,9 @@ def test_no_row_wraps_beside_long_names_and_an_earlier_checkpoint(width):
 
     print_evaluations(console, [results, VM])
 
-    table, _, below = console.file.getvalue().partition("\n\n")
+    table, _, below = re.sub(" +\n", "\n", console.file.getvalue()).partition("\n\n")
     assert len(table.splitlines()) == 2 + 3
+    assert "value per unit of tokens, less their price ↑" in table + below
     assert "storage | mine: checkpoint at 14,400 of 25,600 steps." in below
 
 
