@@ -16,8 +16,8 @@ from tensorboard.program import TensorBoard
 from allocenv.agents.training.tensorboard import TENSORBOARD_URL
 
 PICTURES = Path(__file__).parent / "pictures"
-WINDOW = "1280,860"
-WAIT_MILLISECONDS = 30_000
+WINDOW = "1280,1080"
+WAIT_MILLISECONDS = 15_000
 
 
 def photograph(address: str, file: Path) -> None:
@@ -26,7 +26,7 @@ def photograph(address: str, file: Path) -> None:
         options = [
             f"--user-data-dir={profile}",
             f"--window-size={WINDOW}",
-            f"--virtual-time-budget={WAIT_MILLISECONDS}",
+            f"--timeout={WAIT_MILLISECONDS}",
         ]
         options += ["--no-sandbox"] if os.geteuid() == 0 else []  # the sandbox refuses to run as root
         command = ["chromium", "--headless", "--hide-scrollbars", *options, f"--screenshot={file}", address]

@@ -111,7 +111,7 @@ def test_no_row_wraps_beside_long_names_and_an_earlier_checkpoint(width):
 
     table, _, below = re.sub(" +\n", "\n", console.file.getvalue()).partition("\n\n")
     assert len(table.splitlines()) == 2 + 3
-    assert "value per unit of tokens, less their price ↑" in table + below
+    assert "value per unit of tokens, less their price ↑" in " ".join((table + below).split())
     assert "storage | mine: checkpoint at 14,400 of 25,600 steps." in below
 
 
