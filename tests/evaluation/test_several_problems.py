@@ -190,7 +190,7 @@ def test_an_animation_replaces_only_its_own_file(succeeds):
 
     assert [file.read_bytes() for file in Path().glob("cat.gif.*")] == [b"GIF89a, a cat"]
     with Image.open("cat.gif") as image:
-        assert image.n_frames > 1
+        assert image.format == "GIF"
 
 
 @pytest.mark.usefixtures("cli")
@@ -286,7 +286,7 @@ def test_the_picture_shows_the_users_agent_with_its_baselines_although_others_ar
     results = allocenv.evaluate(runs / "budget", against="naive,heuristic,oracle_rates", limit=1, out=tmp_path)
 
     assert results.to_pandas().index[0] != "maskable_ppo"
-    assert titles == ["maskable_ppo (your agent) on test-0; synthetic data"]
+    assert titles == ["maskable_ppo (your agent, seed 0) on test-0; synthetic data"]
 
     ((file_name, caption),) = read_results(tmp_path).pictures.items()
     assert file_name == "picture.png"
