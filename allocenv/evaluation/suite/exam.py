@@ -84,7 +84,7 @@ class Exam:
 
 def _problem_for(agent: Agent, part: Variation, padded_problem: Problem) -> Problem:
     """Return the problem to play on. It is the padded one for any agent that may be a flat network."""
-    if agent.training_record is not None:
+    if isinstance(agent, TrainedAgent):
         agent.training_record.validate_rules(type(part.problem), "the benchmark")
     if type(agent) not in BUILT_IN_AGENTS:
         return padded_problem
