@@ -16,6 +16,8 @@ TOLERANCE = {"rel": 2e-3, "abs": 2e-4, "nan_ok": True}
 #: As shares of the distance that the weights have moved. Without AVX, we measured up to 0.005 and 0.05.
 DISTANCE_TOLERANCE = 0.02
 DIRECTION_TOLERANCE = 0.2
+#: This run amplifies rounding more. With `ATEN_CPU_CAPABILITY` set to each of its values, we measured 0.025 and 0.33.
+TOLERANCE_FACTORS = {("0.16.0", "own_data"): 2.5}
 
 
 def approximately(expected):
@@ -82,12 +84,14 @@ def test_runs_play_as_they_did(assert_unchanged):
 def test_runs_resume_to_the_weights_that_their_own_version_reached(outcomes):
     found, expected = outcomes("runs_resume")
 
-    for result in (result for result in expected.values() if isinstance(result["change"], list)):
-        distance, direction = result["change"]
-        result["change"] = [
-            pytest.approx(distance, rel=DISTANCE_TOLERANCE),
-            pytest.approx(direction, abs=DIRECTION_TOLERANCE * distance),
-        ]
+    for name, result in expected.items():
+        if isinstance(result["change"], list):
+            distance, direction = result["change"]
+            factor = TOLERANCE_FACTORS.get(name, 1)
+            result["change"] = [
+                pytest.approx(distance, rel=factor * DISTANCE_TOLERANCE),
+                pytest.approx(direction, abs=factor * DIRECTION_TOLERANCE * distance),
+            ]
     assert found == expected
 
 
