@@ -67,8 +67,8 @@ def test_the_row_of_an_earlier_checkpoint_says_so():
     earlier, last = (evaluate(run / "checkpoints" / name) for name in ("step-0000000032", "last"))
 
     for show in (str, latex_table, allocenv.Results.to_markdown):
-        assert "at 16 of 32 decisions" in show(earlier)
-        assert " of 32 decisions" not in show(last)
+        assert "checkpoint at 16 of 32" in show(earlier)
+        assert "checkpoint at" not in show(last)
 
 
 # Names

@@ -24,6 +24,7 @@ from allocenv.core.batch import Batch
 from allocenv.core.problem.interface import with_interface
 from allocenv.core.solving.solver import Solution, SolverOptions
 from allocenv.evaluation.running import checks
+from allocenv.evaluation.running.job import EvaluationJob
 from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.playing.runner import evaluate_method
 from allocenv.problems.registry import PROBLEMS, make_problem, solvers_of
@@ -231,7 +232,7 @@ def replayed(monkeypatch):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", AGENTS)
 def test_no_built_in_agent_reads_the_future(name, replayed, monkeypatch):
-    monkeypatch.setattr(checks, "_our_own_methods", lambda *arguments: set())
+    monkeypatch.setattr(EvaluationJob, "identities", {})  # so that no method counts as ours
     problem = OWN_PROBLEMS.get(name, "budget")
     agents = {"mine": new_agent(f"{problem}/{name}", **SMALL_PARAMS[problem])}
 
@@ -242,7 +243,7 @@ def test_no_built_in_agent_reads_the_future(name, replayed, monkeypatch):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name, card in model_cards().items() if card["problem"] in HIDDEN_FUTURES])
 def test_no_pretrained_agent_reads_the_future(name, replayed, monkeypatch):
-    monkeypatch.setattr(checks, "_our_own_methods", lambda *arguments: set())
+    monkeypatch.setattr(EvaluationJob, "identities", {})  # so that no method counts as ours
     card = model_cards()[name]
     method = name.removeprefix(f"{card['problem']}_")
     params = {"mode": "migration"} if method == "migration" else {}

@@ -40,7 +40,7 @@ class Pinned(allocenv.PROBLEMS["vm"]):
 OTHER_PARAMS = {
     "vm": {"n_pms": 5},
     "storage": {"max_requests": 300},
-    "task": {"step_limit": 20},
+    "task": {"n_tasks": 4},
     "missions": {"n_tasks": 5},
     "budget": {"passes": 1.0},
     "budget/rounds": {"updates": 2},

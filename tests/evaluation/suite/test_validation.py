@@ -11,6 +11,7 @@ from allocenv.evaluation.suite.meter import instance_fingerprint
 from allocenv.evaluation.suite.records import record_files
 from allocenv.evaluation.suite.task import SYNTHETIC
 from allocenv.evaluation.suite.tasks import TASKS
+from allocenv.playing.runner import MethodRunner
 
 N_COMPARED = 3
 
@@ -40,7 +41,7 @@ def test_a_named_test_set_is_replaced_by_its_twin():
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("small_test_sets")
+@pytest.mark.usefixtures("small_test_sets", "result_cache")
 def test_the_rule_scores_1_on_anchors_that_are_measured_once(cli, monkeypatch):
     status, out, _ = cli("benchmark", "--agent", "value_per_token", "--tasks", "budget", "--validation")
 
@@ -48,7 +49,7 @@ def test_the_rule_scores_1_on_anchors_that_are_measured_once(cli, monkeypatch):
     assert "validation" in out.partition("budget")[0]
     assert not record_files(Path("benchmark"))
 
-    monkeypatch.delattr(anchors, "baseline_objectives")
+    monkeypatch.delattr(MethodRunner, "run_task")
     results = allocenv.benchmark(agents={"again": "value_per_token"}, tasks="budget", validation=True)
 
     assert [record.scores[SYNTHETIC] for record in results.records] == pytest.approx([1, 1], abs=1e-3)
