@@ -5,7 +5,7 @@ import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
-from itertools import chain, count
+from itertools import chain, count, takewhile
 from pathlib import Path
 from typing import NamedTuple
 
@@ -72,16 +72,23 @@ def chart_files(charts: Mapping[str, Picture], origin: str) -> list[PictureFile]
 def save_results(results: Results, draw_fn: Callable[[Results], Sequence[PictureFile]], wanted: Path) -> list[Path]:
     """Write the results, their table and the pictures that `draw_fn` returns. Return the files' paths.
 
-    They go into the first of `wanted`, `wanted-2` and so on that no other evaluation has taken, even meanwhile.
+    They go into the first of `wanted`, `wanted-2` and so on that no other evaluation has taken, even meanwhile. If the
+    latest of those has these very results, nothing is written.
     """
-    is_users_choice = wanted.parent.name != EVALUATIONS_FOLDER
-    if is_users_choice and is_finished(wanted) and _holds(wanted, results):  # a command that has failed later on
-        return [wanted / FILE]
 
-    for folder in chain([wanted], (Path(f"{wanted}-{number}") for number in count(2))):
+    def folders() -> Iterator[Path]:
+        return chain([wanted], (Path(f"{wanted}-{number}") for number in count(2)))
+
+    # The user's own folder passes `validate_unused` only if its command has failed later on, and is being repeated.
+    is_users_choice = wanted.parent.name != EVALUATIONS_FOLDER
+    taken = list(takewhile(is_finished, folders()))
+    if taken and _holds(taken[-1], results, in_detail=not is_users_choice):
+        return [taken[-1] / FILE]
+
+    for folder in folders():
         if (is_users_choice or not folder.is_symlink()) and _is_free(folder, results):
-            with suppress(Timeout), _locked(folder):
-                if _is_free(folder, results):
+            with _locked(folder) as is_ours:
+                if is_ours and _is_free(folder, results):
                     files = _write_files(results, draw_fn, folder)
                     break
 
@@ -91,17 +98,20 @@ def save_results(results: Results, draw_fn: Callable[[Results], Sequence[Picture
 
 
 @contextmanager
-def _locked(folder: Path) -> Iterator[None]:
-    """Create a folder, and keep other commands from saving in it. Raises Timeout if one is doing so."""
-    with writing(folder):
+def _locked(folder: Path) -> Iterator[bool]:
+    """Create a folder, and keep other commands from saving in it. Yields False if one is doing so."""
+    lock = FileLock(folder / LOCK_FILE, blocking=False)
+    with writing(folder), suppress(Timeout):
         folder.mkdir(parents=True, exist_ok=True)
+        lock.acquire()
 
-    with FileLock(folder / LOCK_FILE, blocking=False):
-        try:
-            yield
-        finally:
+    try:
+        yield lock.is_locked
+    finally:
+        if lock.is_locked:
             with suppress(OSError):  # Windows keeps a file that is open
                 (folder / LOCK_FILE).unlink()
+            lock.release()
 
 
 def _is_free(folder: Path, results: Results) -> bool:
@@ -111,13 +121,15 @@ def _is_free(folder: Path, results: Results) -> bool:
     return not folder.is_file() and not any(os.path.lexists(folder / name) for name in (FILE, *EVALUATION_FILES.others))
 
 
-def _holds(folder: Path, results: Results) -> bool:
-    """Return whether a folder has these very results, apart from the measured times."""
+def _holds(folder: Path, results: Results, in_detail: bool = False) -> bool:
+    """Return whether a folder has these objectives and, `in_detail`, these metrics, checkpoints and warnings."""
 
     def outcome(each: Results) -> object:
         rows = [(row.method, row.run, row.instance, row.seed, row.limit, row.objective) for row in each.rows]
         probes = each.identity and each.identity.probes
-        return each.problem, each.params, each.fingerprints, probes, each.details.get("reference"), rows
+        metrics = repr([row.metrics for row in each.rows])  # NaN equals itself only as a text
+        details = (metrics, each.identity, each.checkpoints, each.warnings) if in_detail else None
+        return each.problem, each.params, each.fingerprints, probes, each.details.get("reference"), rows, details
 
     try:
         return outcome(read_results(folder)) == outcome(results)
