@@ -114,7 +114,7 @@ def test_the_python_on_dividing_a_cluster_runs():
 def test_the_allocators_training_loop_runs(tmp_path, monkeypatch):
     """The page's other blocks need TRL, with which a test marked `trl` trains."""
     monkeypatch.chdir(tmp_path)
-    retrying, one_round, shuffling, _, _ = python_blocks(DOCS / "tools" / "allocator.md")
+    retrying, one_round, shuffling, _ = python_blocks(DOCS / "tools" / "allocator.md")
     dataset = np.array([(index % 2,) for index in range(500)], dtype=[("data_source", int)])
     trainer = {
         "generate": lambda prompts: ["an answer"] * len(prompts),

@@ -310,11 +310,6 @@ def test_no_ancestors_data_gets_a_verdict_and_no_run_or_result_is_lost(problem, 
     holds()
 
 
-def own_row(results):
-    (row,) = (method for method, kind in results.kinds.items() if kind == "yours")
-    return row
-
-
 def check_two_rounds(problem, rounds):
     first_data, second_data = (write_input(problem, path, seed) for seed, path in enumerate(rounds["paths"]))
     first = train(problem, first_data)
@@ -330,11 +325,11 @@ def check_two_rounds(problem, rounds):
     for config in (first.best.config, second.best.config):
         for seen in (config.make_problem(), config.make_validation_problem()):
             results = allocenv.evaluate(second, instances=seen.validation_instances(2), against="naive,heuristic")
-            assert not results.is_fair_to(own_row(results))
+            assert not results.is_fair_to(second.best.folder.name)
             assert recommend(results).method is None
 
     on_first_test = allocenv.evaluate(second, instances=first.best.data.test, against="naive,heuristic", save=True)
-    assert on_first_test.is_fair_to(own_row(on_first_test))
+    assert on_first_test.is_fair_to(second.best.folder.name)
     assert (recommend(on_first_test).baseline is None) == (problem == "budget")  # its objective is a proxy
     assert {file: file.read_bytes() for file in kept_files} == kept_files
 

@@ -16,7 +16,6 @@ MAX_SHOWN_SETTINGS = 3
 #: These keys come first, since a change of one entails many others.
 _LEADING_KEYS = ("problem", "agent", "input", "init", "train.shards", "params.")
 _SETTINGS_IN_NAME = re.compile(r"-[\w.]+=.*?(?=-seed[0-9]|@|$)")
-_HASH_IN_NAME = re.compile(r"-config=[0-9a-f]{12}(?![0-9a-f])")
 _REMARK = re.compile(r" \[.*\]$")
 
 
@@ -48,7 +47,7 @@ def with_differences(names: Sequence[str], settings: Sequence[Settings]) -> list
         namesakes = [other for other, each in zip(settings, families, strict=True) if each == family and other]
         keys = differing_keys(namesakes) if own else []
         if not keys:
-            labels.append(_HASH_IN_NAME.sub("", name) if own else name)
+            labels.append(name)
             continue
 
         shown_keys = keys if len(keys) <= MAX_SHOWN_SETTINGS else _telling_keys(keys, namesakes)

@@ -176,7 +176,7 @@ def test_seeds_get_the_weights_of_one_process_and_share_their_baselines(tiny_fil
     assert err.count("To watch the curves") == 1
     assert len(re.findall(r"(?m)^vm \S+  0% of", err)) == 3
     assert len(re.findall(r"(?m)^vm \S+  done  fragment rate \S+ → \S+", err)) == 3
-    assert len(list(result_cache.glob("*/*.json"))) == 1  # for the one validation instance
+    assert {len(list(method.glob("*.json"))) for method in result_cache.iterdir()} == {1}  # the one validation instance
     assert_same_weights("one", "two", n_runs=3)
 
 
