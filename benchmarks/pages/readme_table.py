@@ -142,7 +142,8 @@ def long_table() -> str:
 
         for agent, n_seeds in N_SEEDS.items():
             seed = figures.get(f"first_seed of {agent}", figures["first_seed"])
-            length = f" --steps {steps}" if (steps := longer_training(problem, agent)) else ""
+            steps = longer_training(problem, agent)
+            length = f" --steps {steps}" if steps and decisions[agent] >= steps else ""
             commands.append(f"allocenv train {problem}/{agent} --seed {seed} --seeds {n_seeds}{length}")
 
     table = markdown_grid(["problem: its heuristic", "agent", "decisions", "objective", "vs. heuristic"], rows)
