@@ -241,7 +241,7 @@ def test_on_a_later_environment_a_run_keeps_its_optimiser_and_begins_new_episode
     earlier_updates, earlier_evaluations = n_updates(run), read_evaluations(run)
 
     upgrade(raises_id=True)
-    monkeypatch.delattr("allocenv.core.batch.Batch.load_state_dict")  # the old state need not fit any more
+    monkeypatch.setattr("allocenv.core.batch.Batch.load_state_dict", None)  # the old state need not fit any more
     train(int(earlier_evaluations[-1]["step"]) + 1, config, changes)
 
     evaluations = read_evaluations(run)
