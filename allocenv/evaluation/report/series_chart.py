@@ -6,7 +6,7 @@ it stands beside each metric.
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
@@ -49,7 +49,13 @@ SPREAD = 0.04  # the share of the axis over which the methods at one value are s
 _MISSING = Interval(math.nan, math.nan, math.nan)
 
 Lines = Mapping[str, Sequence[Interval]]  # each method's point at each value of the parameter
-type _PointLabel = tuple[str, tuple[float, float], str]  # the text, the point and the colour
+
+
+class _PointLabel(NamedTuple):
+    text: str
+    point: tuple[float, float]
+    colour: str
+    is_left: bool  # above and to the right of its point, it would lie on a line that rises
 
 
 def series_figure(series: Series, metrics: Sequence[str], reference: str | None) -> "Figure":
@@ -125,7 +131,13 @@ def _point_labels(values: Sequence[str], x: Sequence[float], y: Sequence[float],
         if np.isfinite(point).all():
             values_by_point.setdefault(point, []).append(value)
 
-    labels = [(", ".join(own), point, colour) for point, own in values_by_point.items() if len(own) < len(values)]
+    points = sorted(values_by_point)
+    is_rising = bool(points) and points[-1][1] > points[0][1]
+    labels = [
+        _PointLabel(", ".join(own), point, colour, is_rising)
+        for point, own in values_by_point.items()
+        if len(own) < len(values)
+    ]
     return labels[-1:] + labels[:-1]
 
 
@@ -134,8 +146,11 @@ def _draw_labels(axes: "Axes", labels: Sequence[_PointLabel]) -> None:
     axes.autoscale_view()
 
     boxes: list[Any] = []
-    for text, point, colour in labels:
-        label = axes.annotate(chart_text(text), point, (4, 3), textcoords="offset points", size=7, color=colour)
+    for text, point, colour, is_left in labels:
+        offset, side = ((-4, 3), "right") if is_left else ((4, 3), "left")
+        label = axes.annotate(
+            chart_text(text), point, offset, textcoords="offset points", size=7, color=colour, ha=side
+        )
         if (box := label.get_window_extent().padded(2)).count_overlaps(boxes):
             label.remove()
         else:
