@@ -74,6 +74,24 @@ def test_the_guides_run(succeeds, tmp_path, monkeypatch):
     assert {file.name for file in Path("paper").iterdir()} == set(listed_files)
 
 
+def words_in(text):
+    return set(re.findall(r"[a-zA-Z_]+", text))
+
+
+@pytest.mark.slow
+def test_the_first_tutorial_shows_the_words_that_its_commands_print(succeeds):
+    page = (DOCS / "tutorials" / "getting_started.md").read_text("utf-8")
+    shorter = {"train": ["--steps", "64"], "evaluate": SHORTER_COMMANDS["evaluate"]}
+    left_to_chance = re.compile(r"better|worse|\((checkpoint at|out of time).*?\)")
+
+    examples = re.findall(r"```bash\n(.*)\n```\n\n```text\n([^`]*)```", page)
+    for line, shown in examples:
+        _, command, *arguments = shlex.split(line)
+        printed = succeeds(command, *with_options(arguments, shorter[command]))
+        assert words_in(left_to_chance.sub("", shown)) <= words_in(printed)
+    assert len(examples) == 2
+
+
 #: The test file that runs the Python of each page, apart from the `GUIDES` and the problems' own pages.
 RUN_ELSEWHERE = {
     "README.md": "../.ci/installed",
