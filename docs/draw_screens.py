@@ -17,7 +17,7 @@ from allocenv.agents.training.tensorboard import TENSORBOARD_URL
 
 PICTURES = Path(__file__).parent / "pictures"
 WINDOW = "1280,1080"
-WAIT_MILLISECONDS = 15_000
+WAIT_MILLISECONDS = 30_000
 
 
 def photograph(address: str, file: Path) -> None:
@@ -26,7 +26,7 @@ def photograph(address: str, file: Path) -> None:
         options = [
             f"--user-data-dir={profile}",
             f"--window-size={WINDOW}",
-            f"--timeout={WAIT_MILLISECONDS}",
+            f"--virtual-time-budget={WAIT_MILLISECONDS}",
         ]
         options += ["--no-sandbox"] if os.geteuid() == 0 else []  # the sandbox refuses to run as root
         command = ["chromium", "--headless", "--hide-scrollbars", *options, f"--screenshot={file}", address]
@@ -39,7 +39,8 @@ def main(demo: Path) -> None:
     server = TensorBoard()
     server.configure(logdir=str(demo / "runs"), host="localhost", port=0, reload_interval=0, reload_task="blocking")
     _, _, query = TENSORBOARD_URL.partition("?")
-    photograph(f"{server.launch()}?{query}&tagFilter={quote('^eval/')}", PICTURES / "tensorboard.png")
+    query += f"&tagFilter={quote('^eval/')}&forceSVG=true"  # the browser would not wait for charts that a worker draws
+    photograph(f"{server.launch()}?{query}", PICTURES / "tensorboard.png")
 
 
 if __name__ == "__main__":
