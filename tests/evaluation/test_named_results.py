@@ -68,7 +68,7 @@ def test_the_evaluation_that_ends_train_is_saved_and_evaluate_plays_it_again(suc
 
     results = allocenv.evaluate("runs", save=True)
 
-    assert saved_evaluations() == [folder, results.folder]
+    assert saved_evaluations() == [folder] == [results.folder]  # equal results need no second folder
     assert results.details["reused"] == []
     assert [row.objective for row in results.rows] == [row.objective for row in saved.rows]
     assert [each.folder for each in allocenv.compare("runs").evaluations] == [results.folder]
