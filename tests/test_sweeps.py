@@ -1,5 +1,6 @@
 """A researcher's change is never undone or hidden: each run keeps its reward, its settings, and one row."""
 
+import re
 import shutil
 from dataclasses import dataclass
 from pathlib import Path
@@ -67,8 +68,8 @@ def test_the_row_of_an_earlier_checkpoint_says_so():
     earlier, last = (evaluate(run / "checkpoints" / name) for name in ("step-0000000032", "last"))
 
     for show in (str, latex_table, allocenv.Results.to_markdown):
-        assert "checkpoint at 16 of 32" in show(earlier)
-        assert "checkpoint at" not in show(last)
+        assert re.search(r"checkpoint at 16 of 32(?s:.{1,60})decisions", show(earlier))  # LaTeX's notes wrap
+        assert " of 32" not in show(last)
 
 
 # Names

@@ -183,14 +183,14 @@ def test_a_report_replaces_only_its_own_unedited_file(runs, succeeds, name):
 def test_an_animation_replaces_only_its_own_file(succeeds):
     Path("cat.gif").write_bytes(b"GIF89a, a cat")
 
-    for n_pms in (4, 5):
+    for n_pms in (10, 11):
         succeeds(
-            "watch", "vm", "--agent", "greedy", "--set", f"n_pms={n_pms}", "--set", "max_moves=1", "--out", "cat.gif"
+            "watch", "vm", "--agent", "greedy", "--set", f"n_pms={n_pms}", "--set", "max_moves=3", "--out", "cat.gif"
         )
 
     assert [file.read_bytes() for file in Path().glob("cat.gif.*")] == [b"GIF89a, a cat"]
     with Image.open("cat.gif") as image:
-        assert image.format == "GIF"
+        assert image.n_frames > 1
 
 
 @pytest.mark.usefixtures("cli")
