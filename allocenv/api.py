@@ -87,8 +87,8 @@ def train(
             on the rest. Name any `columns` or `format` among the `overrides`.
         steps: the length of the training in decisions, rounded up to a whole update; in episodes for `preassign` and
             `preassign_sac`. By default, it is the config's `train.total_steps`, which counts the algorithm's own steps.
-        stop_at_step: stops the training there, as Ctrl-C would, and leaves its schedules those of the whole length. It
-            counts as `train.total_steps` does. The same call without it resumes the run.
+        stop_at_step: stops the training after the update that reaches this step of `train.total_steps`, as Ctrl-C
+            would. The learning rate decays as in the whole run, which the same call without this argument resumes.
         seed: a random seed that overrides the config's (default: 0).
         seeds: the number of consecutive seeds to train, from that one on.
         init: weights to fine-tune: a pretrained name, a run, a checkpoint, a .safetensors or an SB3 .zip file. The
