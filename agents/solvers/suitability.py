@@ -11,6 +11,7 @@ from safetensors.numpy import load_file
 from allocenv.agents.files.model_cards import HOLDS, ModelCard, model_cards, weights_file
 from allocenv.agents.nn.definitions import GRAPH_NETWORK, LINEAR_NETWORK, SET_EXTRACTOR, SET_POLICIES, TWO_STAGE_NETWORK
 from allocenv.core import Problem
+from allocenv.core.problem.base import NEGATED
 from allocenv.core.problem.graph_variants import own_schema, why_no_graph
 from allocenv.core.problem.interface import VIEW, view_number_of, with_interface
 from allocenv.core.problem.subclasses import changes_observation
@@ -67,8 +68,9 @@ def interface_of(card: ModelCard, problem: Problem) -> dict[str, Any]:
 def _unmet_condition(card: ModelCard, problem: Problem) -> str:
     """Return the first of a card's conditions that the problem does not meet, in words; empty if it meets all."""
     trained_for = card["offer"].get("minimises", problem.minimises)
+    other_objective = f"was trained for another objective ({trained_for.removeprefix(NEGATED)})"
     if problem.changes_objective:  # also if the class keeps the objective's name
-        return f"was trained for another objective ({trained_for})"
+        return other_objective
 
     conditions = {OBJECTIVE: [trained_for], **card.get(HOLDS, {})}
     traits = {OBJECTIVE: problem.minimises, **spec_of(problem).report.traits(problem)}
@@ -76,7 +78,7 @@ def _unmet_condition(card: ModelCard, problem: Problem) -> str:
     for trait, allowed in conditions.items():
         value = traits[trait]
         if trait == OBJECTIVE and value not in allowed:
-            return f"was trained for another objective ({trained_for})"
+            return other_objective
         if not _is_allowed(value, allowed):
             shown_value = f"{value:.3g}" if isinstance(value, float) else value
             return f"holds only where the {trait} is {_describe(allowed)}, and here it is {shown_value}"

@@ -182,7 +182,8 @@ class Comparison:
             grid = self._series_grid(self.series).with_notes(self._series_doubts(self.series))
             commands = [command for each in self.evaluations for command in commands_of(each.results)]
             is_repeatable = all(each.results.details.get(COMMANDS) for each in self.evaluations)
-            joined = JoinedSection(grid, svgs, joining_commands(commands, self.options) if is_repeatable else [])
+            commands = joining_commands(commands, self.options) if is_repeatable else []
+            joined = JoinedSection(grid, svgs, series_chart.styles_of(self.series), commands)
 
         page = render_report(
             self.evaluations, self.curve_groups, self.reference, self.searches, self.metrics, joined, self.remarks

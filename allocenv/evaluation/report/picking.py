@@ -54,12 +54,12 @@ def picked_results(results: Results, picks: Mapping[str, str | None], reference:
 
     places = {labels[method]: index for index, method in enumerate(methods.values()) if method is not None}
 
-    # The stored notes still have the methods' own names.
+    # The stored notes and pictures still have the methods' own names.
     renamings = ", ".join(f"{label} is {method}" for method, label in labels.items() if label != method)
-    picked = replace(
-        without_methods(results, set(results.methods) - kept),
-        notes=(*results.notes, Note(f"{renamings}.", Weight.DETAIL)) if renamings else results.notes,
-    )
+    picked = without_methods(results, set(results.methods) - kept)
+    if renamings:
+        captions = {name: f"{caption} Here, {renamings}." for name, caption in picked.pictures.items()}
+        picked = replace(picked, notes=(*results.notes, Note(f"{renamings}.", Weight.DETAIL)), pictures=captions)
     picked = replace(picked, details={**picked.details, "reference": reference, SHOWN: places})
     return with_new_names(picked, labels)
 

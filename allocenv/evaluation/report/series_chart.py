@@ -94,7 +94,7 @@ def trade_off_figure(series: Series, metrics: Sequence[str], reference: str | No
     width, height = TRADE_OFF_INCHES
     n_columns, legend_height = _legend_layout(series, width)
     (xs, _), (ys, _) = (_lines(series, metric, reference) for metric in metrics)
-    styles = _styles(series)
+    styles = styles_of(series)
 
     with report_style("trade-off"):
         figure = Figure(figsize=(width, height + legend_height), layout="constrained")
@@ -221,7 +221,7 @@ def _draw(axes: "Axes", series: Series, label: str, lines: Lines, is_difference:
     else:
         axes.set_xlabel(chart_text(series.parameter))
 
-    styles = _styles(series)
+    styles = styles_of(series)
     offsets = SPREAD * np.ptp(positions) * ((np.arange(len(lines)) + 0.5) / len(lines) - 0.5)
     for (method, points), offset in zip(lines.items(), offsets, strict=True):
         means, margins = _means_and_margins(points)
@@ -243,7 +243,7 @@ def _means_and_margins(points: Sequence[Interval]) -> tuple[list[float], list[fl
     return [point.mean for point in points], margins
 
 
-def _styles(series: Series) -> Styles:
+def styles_of(series: Series) -> Styles:
     """Return the styles of the methods. The best heuristic has its usual one only if it is the same at all values."""
     evaluations = [results.final() for results in series.evaluations.values()]
     summaries = {summary.method: summary for results in evaluations for summary in summarize(results)}

@@ -14,6 +14,7 @@ from allocenv.agents.files.runs import CheckpointInfo
 from allocenv.agents.files.training_summary import TrainingSummary
 from allocenv.agents.run_code import named_code
 from allocenv.agents.solvers.suitability import suitability
+from allocenv.core.problem.base import NEGATED
 from allocenv.core.solving.clock import counted
 from allocenv.core.solving.room import with_room_for
 from allocenv.core.solving.solver import SolverOptions, stop_after
@@ -188,19 +189,19 @@ class EvaluationJob:
     def objective_notes(self, method_names: Collection[str]) -> list[Note]:
         """Return a caution about any of these methods that were trained for another kind of objective."""
         problem = self.setting.problem
-        trained_for = {name: method.trained_for for name, method in self.methods.items()}
+        trained_for = {name: [method.trained_for] for name, method in self.methods.items() if method.trained_for}
         for name, record in self._own_records().items():
-            objectives = record.objectives
-            trained_for[name] = problem.minimises if problem.minimises in objectives else ", ".join(objectives)
+            trained_for[name] = record.objectives
 
         names_by_objective: dict[str, list[str]] = {}
-        for name, objective in trained_for.items():
-            if name in method_names and objective not in ("", problem.minimises):
+        for name, objectives in trained_for.items():
+            if name in method_names and problem.minimises not in objectives:
+                objective = ", ".join(each.removeprefix(NEGATED) for each in objectives)
                 names_by_objective.setdefault(objective, []).append(name)
 
         return [
             Note(
-                f"{_were_trained(names)} for another objective ({objective}), so expect poor results here.",
+                f"{_were_trained(names)} for another objective ({objective}). An agent trained here may do better.",
                 Weight.CAUTION,
             )
             for objective, names in names_by_objective.items()
@@ -244,7 +245,7 @@ class EvaluationJob:
             names[row] = agent.training_record.name if agent.training_record and agent.training_record.card else ""
 
         notes = [
-            Note(f"{row} {objection}, so expect poor results.", Weight.CAUTION)
+            Note(f"{row} {objection}. An agent trained here may do better.", Weight.CAUTION)
             for row, name in names.items()
             if name and (objection := suitability(name, problem).objection)
         ]

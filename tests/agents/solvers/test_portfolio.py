@@ -75,6 +75,16 @@ def test_an_evaluation_says_when_an_agent_was_trained_for_another_objective(obje
     assert [note.text.partition(" was ")[0] for note in notes] == ([] if is_covered else ["mine", "vmr2l"])
 
 
+@pytest.mark.slow
+def test_that_caution_calls_a_gain_by_its_name():
+    class Taxed(allocenv.PROBLEMS["task"]):
+        def added_cost(self, s):
+            return 0.0
+
+    results = allocenv.evaluate(Taxed(), against="pretrained", limit=1)
+    assert any("another objective (net value earned)" in note.text for note in cautions(results))
+
+
 def test_an_evaluation_counts_the_price_of_moves():
     free, priced = (
         allocenv.evaluate("vm", against="random", limit=2, n_pms=6, max_moves=3, move_price=price) for price in (0, 0.4)

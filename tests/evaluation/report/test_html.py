@@ -266,6 +266,22 @@ def test_the_verdict_follows_the_interval_of_the_paired_difference(summary_of, o
     assert row["vs. heuristic"] == verdict
 
 
+def test_one_instance_gives_no_verdict_in_the_summary_or_in_the_section(summary_of, tmp_path):
+    results = results_of(best_fit=[0.2], mine=[0.1])
+    page = " ".join(render_report([SavedEvaluation(results, tmp_path)]).split())
+
+    assert summary_of(results)[0]["vs. heuristic"] == "no verdict"
+    assert "mine has no verdict. Its mean is 50.0% better, but the sample is too small" in page
+
+
+def test_a_stored_picture_says_which_method_has_got_a_label():
+    results = results_of(best_fit=[0.2], mine=[0.1])
+    results = replace(results, pictures={PICTURE: "0.1 for mine."}, details={PICTURED: {PICTURE: "mine"}})
+
+    (evaluation,) = allocenv.compare(results, show="Ours=mine").evaluations
+    assert evaluation.results.pictures == {PICTURE: "0.1 for mine. Here, Ours is mine."}
+
+
 def test_the_users_agents_are_not_compared_with_each_other(summary_of):
     rows = summary_of(results_of(mine=[0.2], mine_sampled=[0.1], annealing=[0.3]))
 

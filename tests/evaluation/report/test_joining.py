@@ -254,3 +254,15 @@ def test_long_labels_stay_on_the_page(kind):
 
     box, (width, height) = figure.get_tightbbox(), figure.get_size_inches()
     assert max(-box.x0, -box.y0, box.x1 - width, box.y1 - height) <= 0
+
+
+def test_a_method_has_one_colour_on_the_whole_page(tmp_path):
+    factors = {"greedy": 2.0, "rule": 1.0, "first": 0.9, "second": 0.8}
+    comparison = allocenv.compare([results_at(3, factors), results_at(20, factors)], by="n_hosts", show=list(factors))
+    comparison.saved(tmp_path / "page.html", None, None)
+
+    # In a legend, a line comes just before its name.
+    legends = "".join(re.findall(r'<g id="legend_1">.*?</svg>', (tmp_path / "page.html").read_text("utf-8"), re.S))
+    pieces = re.findall(r"stroke: (#\w{6})(?:(?!stroke: #).)*?>(first|second)</text>", legends, re.S)
+    assert len(pieces) > 4
+    assert len(set(pieces)) == 2
