@@ -270,7 +270,9 @@ def _edits_of_copy(copy: ConfigTables) -> dict[str, Any]:
 
     entries, original = as_entries(copy.tables), as_entries(read_config(name).tables)
     edited_keys = {key for key, value in entries.items() if key not in original or original[key] != value} - {INHERIT}
-    edited_keys -= {key for key, value in _EARLIER_VALUES.get(name, {}).items() if entries.get(key) == value}
+    earlier = _EARLIER_VALUES.get(name, {})
+    if edited_keys >= earlier.keys() & entries.keys():  # one of today's values would show that the copy is newer
+        edited_keys -= {key for key, value in earlier.items() if entries.get(key) == value}
 
     # The file shows these beside an edited parameter, so they must stay in force.
     edited_keys |= {f"train_{key}" for key in edited_keys if key.startswith("params.")}

@@ -227,10 +227,11 @@ def test_a_stored_config_that_names_storages_guard_still_loads(tmp_path):
     assert RunConfig.load(tmp_path / "config.toml").to_dict() == config.to_dict()
 
 
-def test_the_earlier_values_in_an_unedited_copy_are_no_edits(tmp_path):
-    text = (ROOT / "configs" / "vm" / "two_stage.toml").read_text("utf-8")
+@pytest.mark.parametrize(("steps", "expected_source"), [("25_600", "roomy"), ("27_840", "mixed")])
+def test_an_earlier_value_is_an_edit_only_in_a_copy_of_todays_config(tmp_path, steps, expected_source):
+    text = (ROOT / "configs" / "vm" / "two_stage.toml").read_text("utf-8").replace("27_840", steps)
     copy = tmp_path / "copy.toml"
     copy.write_text(text.replace('source = "blended"', 'source = "mixed"'), "utf-8")
 
     assert RunConfig.load(copy).params_in_training["source"] == "mixed"
-    assert RunConfig.load(copy, {"params.source": "roomy"}).params_in_training["source"] == "roomy"
+    assert RunConfig.load(copy, {"params.source": "roomy"}).params_in_training["source"] == expected_source
