@@ -546,7 +546,7 @@ def benchmark(
             these scores.
         quick: whether to run a smoke test instead: one seed and a fiftieth of each budget, in `OUT/quick`.
         budget: a factor on every task's decisions. Such runs are ranked apart, as in `OUT/budget4`.
-        leaderboard: whether to show the published scores beside these.
+        leaderboard: whether to show the published scores beside these. Four tasks also have some for a `budget` of 8.
         reference: the algorithm for the probability of improvement; by default the best.
         out: the folder for the runs, the tables, the plots, and `scores.npz` for rliable.
         resume: whether to keep the finished runs of these algorithms. If False, they are run again.
@@ -563,6 +563,7 @@ def benchmark(
     from allocenv.evaluation.suite.files import (
         BENCHMARK_FILES,
         collect_results,
+        leaderboard_records,
         results_folder,
         validate_same_kind,
         write_results,
@@ -575,13 +576,16 @@ def benchmark(
         raise ArgumentError(f"`seed`: expected seeds from 0 to {MAX_SEED}, got {seed} to {seed + seeds - 1}.")
     if quick and leaderboard:
         raise ArgumentError("`leaderboard`: cannot be combined with `quick`, whose budgets are smaller.")
-    if budget > 1 and (quick or leaderboard):
-        raise ArgumentError("`budget`: cannot be combined with `quick` or `leaderboard`, which have their own.")
+    if budget > 1 and quick:
+        raise ArgumentError("`budget`: cannot be combined with `quick`, which has its own.")
     if validation and (real or leaderboard):
         raise ArgumentError("`validation`: cannot be combined with `real` or `leaderboard`, which show test scores.")
 
     engine_options = EngineOptions(engine, address, processes)
     chosen_tasks = choose_tasks(tasks, quick, validation, budget)
+    if leaderboard and budget > 1 and not leaderboard_records(chosen_tasks):
+        raise ArgumentError(f"`leaderboard`: no scores of these tasks are published for a `budget` of {budget}.")
+
     folder = results_folder(_expanded(out), quick, validation, budget)
     BENCHMARK_FILES.validate_folder(folder)
     validate_same_kind(folder, quick, validation, budget)

@@ -14,6 +14,7 @@ from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.files.result_files import read_results
 from allocenv.problems.registry import REGISTRY
 from allocenv.problems.storage.instances.sources import find_trace
+from benchmarks.leaderboard import cells
 from benchmarks.leaderboard import run as leaderboard
 from benchmarks.pages import basis, knapsack_claim, online_agents, readme_table, recorded_systems
 from benchmarks.pages.contents import BLOCKS, PAGES, generated_page, result_names
@@ -212,4 +213,4 @@ def test_knapsack_rl_has_its_stored_figures_on_the_recorded_run():
 
 def test_the_leaderboard_has_every_seed_of_every_algorithm():
     seed_counts = [len(scores) for scores in leaderboard.stored_results().scores().values()]
-    assert seed_counts == [leaderboard.N_SEEDS] * len(leaderboard.ALGORITHMS)
+    assert seed_counts == [cells.N_SEEDS] * len(cells.ALGORITHMS)

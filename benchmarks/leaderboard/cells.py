@@ -7,19 +7,20 @@ the stop rule, have changed. Other changes are meant to leave results as they ar
 
 import json
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
+from itertools import product
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import allocenv
 from allocenv.evaluation.suite.algorithms import FunctionAlgorithm
-from allocenv.evaluation.suite.config_algorithms import ConfigAlgorithm
+from allocenv.evaluation.suite.config_algorithms import ConfigAlgorithm, without_hidden_layers
 from allocenv.evaluation.suite.entries import as_algorithm
 from allocenv.evaluation.suite.files import LEADERBOARD_ARRAYS, LEADERBOARD_FILE, published_records
 from allocenv.evaluation.suite.records import Record
 from allocenv.evaluation.suite.task import Task
-from allocenv.evaluation.suite.tasks import TASKS, VERSION
+from allocenv.evaluation.suite.tasks import TASKS, VERSION, choose_tasks
 from allocenv.problems.registry import make_problem
 from allocenv.utils.code.provenance import machine
 from allocenv.utils.code.source_files import file_fingerprint
@@ -36,8 +37,43 @@ ALGORITHMS = {
     "single_file_ppo": "allocenv.examples.single_file_ppo:train",
     "random": "random",
 }
+N_SEEDS = 5
+
+#: What more compute buys: these tasks are also published with a larger budget, each with a config for it.
+LARGE_CONFIGS = {
+    "vm-plain": "vm/plain_large",
+    "missions-robots": "missions/robots_large",
+    "missions-technicians": "missions/technicians_large",
+    "missions-projects": "missions/projects_large",
+}
+LARGE_AGENT = "two_stage_large"
+LARGE_LINEAR = "linear_policy_large"
+#: The algorithms of that budget, as changes to those configs.
+LARGE_ALGORITHMS = {LARGE_AGENT: {}, LARGE_LINEAR: without_hidden_layers(on_graph=True)}
+LARGE_BUDGET = 8
+N_LARGE_SEEDS = 3
+
 TASKS_BY_NAME = {task.name: task for task in TASKS}
 TRAINING_SETTINGS = ("n_envs", "learning_rate", "learning_rate_decay")  # the others change no weight
+
+
+class Recipe(NamedTuple):
+    """The arguments of `allocenv.benchmark` that make the runs of a cell."""
+
+    source: str
+    overrides: Mapping[str, Any]
+    budget: int
+    n_seeds: int
+
+    @classmethod
+    def of(cls, algorithm: str, task: str) -> Recipe:
+        if algorithm in LARGE_ALGORITHMS:
+            return cls(LARGE_CONFIGS[task], LARGE_ALGORITHMS[algorithm], LARGE_BUDGET, N_LARGE_SEEDS)
+        return cls(ALGORITHMS[algorithm], {}, 1, N_SEEDS)
+
+    def task(self, name: str) -> Task:
+        """Return a task with this recipe's budget."""
+        return next(task for task in choose_tasks(name, budget=self.budget) if task.name == name)
 
 
 @dataclass(frozen=True)
@@ -53,12 +89,12 @@ class Cell:
     @classmethod
     def of_present(cls, algorithm: str, task: str, commit: str) -> Cell:
         """Return the cell of runs that this code has just carried out on this machine."""
-        return cls(algorithm, task, commit, machine(), dependencies(algorithm, TASKS_BY_NAME[task]))
+        return cls(algorithm, task, commit, machine(), dependencies(algorithm, task))
 
     @property
     def changes(self) -> list[str]:
         """What has changed since its runs; empty unless it is stale."""
-        present = dependencies(self.algorithm, TASKS_BY_NAME[self.task])
+        present = dependencies(self.algorithm, self.task)
         return [name for name, value in self.depends_on.items() if present.get(name) != value]
 
     def holds(self, record: Record) -> bool:
@@ -96,7 +132,8 @@ class Board:
 
     def to_run(self) -> dict[tuple[str, str], list[str]]:
         """Return the algorithm and the task of each cell that is stale or missing, with the reasons."""
-        reasons = {(algorithm, task.name): ["no runs"] for algorithm in ALGORITHMS for task in TASKS}
+        keys = [*product(ALGORITHMS, TASKS_BY_NAME), *product(LARGE_ALGORITHMS, LARGE_CONFIGS)]
+        reasons = {key: ["no runs"] for key in keys}
         reasons |= {(cell.algorithm, cell.task): cell.changes for cell in self.cells}
         return {key: changes for key, changes in reasons.items() if changes}
 
@@ -116,7 +153,7 @@ class Board:
             changes = cell.changes if cell.task in TASKS_BY_NAME else ["task"]
             if "task" not in changes:
                 cells.append(cell)
-                task_key = TASKS_BY_NAME[cell.task].key
+                task_key = Recipe.of(cell.algorithm, cell.task).task(cell.task).key
                 runs = filter(cell.holds, self.records)
                 records += [replace(record, is_stale=bool(changes), task_key=task_key) for record in runs]
         return Board(VERSION, cells, records)
@@ -130,8 +167,9 @@ def fresh_seeds(commit: str, n_seeds: int) -> range:
 
 def run_cell(algorithm: str, task: str, seeds: Sequence[int], **options: Any) -> list[Record]:
     """Return the runs with these consecutive seeds, or exit if one fails. The options are `allocenv.benchmark`'s."""
-    entry = {algorithm: ALGORITHMS[algorithm]}
-    results = allocenv.benchmark(entry, tasks=task, seed=seeds[0], seeds=len(seeds), **options)
+    recipe = Recipe.of(algorithm, task)
+    options = {"overrides": recipe.overrides, "budget": recipe.budget, **options}
+    results = allocenv.benchmark({algorithm: recipe.source}, tasks=task, seed=seeds[0], seeds=len(seeds), **options)
 
     records = [record for record in results.records if record.algorithm == algorithm and record.seed in seeds]
     if any(record.errors for record in records):
@@ -139,19 +177,21 @@ def run_cell(algorithm: str, task: str, seeds: Sequence[int], **options: Any) ->
     return records
 
 
-def dependencies(algorithm: str, task: Task) -> dict[str, str]:
+def dependencies(algorithm: str, task_name: str) -> dict[str, str]:
     """Return what a cell's objectives are meant to depend on."""
+    recipe = Recipe.of(algorithm, task_name)
+    task = recipe.task(task_name)
     return {
         "task": replace(task, params={}, naive="", rule="").key,
         "training": str(dict(task.params)),  # apart from the task, since older runs still have scores on the same scale
         "environment": task.environment,
-        **_settings(algorithm, task),
+        **_settings(recipe, task),
     }
 
 
-def _settings(name: str, task: Task) -> dict[str, str]:
+def _settings(recipe: Recipe, task: Task) -> dict[str, str]:
     """Return the settings that change a config's actions, defaults included; or the hash of a function's code."""
-    algorithm = as_algorithm(ALGORITHMS[name], {})
+    algorithm = as_algorithm(recipe.source, recipe.overrides)
     if isinstance(algorithm, FunctionAlgorithm):
         return {"code": str(file_fingerprint(algorithm.function))}
     if not isinstance(algorithm, ConfigAlgorithm):

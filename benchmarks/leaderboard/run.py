@@ -22,10 +22,9 @@ from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.code.provenance import provenance
 from allocenv.utils.display.plotting import to_png
 from allocenv.utils.files.io import write_atomically
-from benchmarks.leaderboard.cells import ALGORITHMS, Board, fresh_seeds, run_cell
+from benchmarks.leaderboard.cells import ALGORITHMS, LARGE_ALGORITHMS, Board, Recipe, fresh_seeds, run_cell
 from benchmarks.pages.marks import ROOT
 
-N_SEEDS = 5
 PROBE_TOLERANCE = 0.03  # beyond the range of a cell's seeds, since another processor trains as another seed would
 
 PICTURES = ROOT / "docs" / "pictures"
@@ -34,10 +33,10 @@ PICTURES = ROOT / "docs" / "pictures"
 def run_stale_cells(folder: Path, algorithms: Sequence[str], tasks: Sequence[str], processes: int | None) -> None:
     """Repeat those cells of these algorithms and tasks that are stale or missing."""
     commit = provenance()["commit"]
-    seeds = fresh_seeds(commit, N_SEEDS)
 
     for algorithm, task in Board.read().to_run():
         if algorithm in algorithms and task in tasks:
+            seeds = fresh_seeds(commit, Recipe.of(algorithm, task).n_seeds)
             records = run_cell(algorithm, task, seeds, real=True, out=folder / commit[:8], processes=processes)
             Board.read().with_runs(records, commit).refreshed().write()
 
@@ -101,7 +100,8 @@ def _tasks_table() -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("folder", nargs="?", type=Path, help="the folder of the runs")
-    parser.add_argument("--algorithms", nargs="*", choices=ALGORITHMS, default=ALGORITHMS, help="default: all")
+    algorithms = [*ALGORITHMS, *LARGE_ALGORITHMS]
+    parser.add_argument("--algorithms", nargs="*", choices=algorithms, default=algorithms, help="default: all")
     parser.add_argument("--tasks", default="all", help="tasks or problems, with commas")
     parser.add_argument("--processes", type=int, help="the runs at once")
     parser.add_argument("--probe", action="store_true", help="check the cells that are not stale, and store nothing")

@@ -128,13 +128,18 @@ class LinearPolicyAlgorithm(ConfigAlgorithm):
 
     def config(self, task: Task, seed: int) -> RunConfig:
         network = ConfigAlgorithm(self.source, {}).config(task, seed).agent_params.network
-        changes: dict[str, Any] = {
-            "agent_params.network": "linear_graph" if reads_graph(network) else "linear",
-            "agent_params.network_kwargs": {},
-            "agent_params.width": TwoStageParams.width,  # the defaults, since its policy has neither
-            "agent_params.n_queries": TwoStageParams.n_queries,
-        }
+        changes = without_hidden_layers(reads_graph(network))
         return ConfigAlgorithm(self.source, {**changes, **self.overrides}).config(task, seed)
+
+
+def without_hidden_layers(on_graph: bool) -> dict[str, Any]:
+    """Return the overrides that give a config of `two_stage` a linear policy, on the graph or on the plain arrays."""
+    return {
+        "agent_params.network": "linear_graph" if on_graph else "linear",
+        "agent_params.network_kwargs": {},
+        "agent_params.width": TwoStageParams.width,  # the defaults, since its policy has neither
+        "agent_params.n_queries": TwoStageParams.n_queries,
+    }
 
 
 def _decisions_per_step(config: RunConfig) -> float:

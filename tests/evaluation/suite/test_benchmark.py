@@ -54,7 +54,7 @@ def test_a_larger_budget_is_granted_and_ranked_apart(cli, fails):
     assert "4 x its budget" in " ".join(out.split())
     assert len(record_files(Path("benchmark/budget4"))) == 1
     assert "holds no results" in fails("benchmark", "--tasks", "budget")
-    assert "--budget: cannot be combined" in fails("benchmark", "--budget", "4", "--leaderboard")
+    assert "are published for a --budget of 4" in fails("benchmark", "--budget", "4", "--leaderboard")
     assert "--budget was 4, not 1" in fails("benchmark", "--out", "benchmark/budget4", "--leaderboard")
 
 
