@@ -546,7 +546,7 @@ def benchmark(
             these scores.
         quick: whether to run a smoke test instead: one seed and a fiftieth of each budget, in `OUT/quick`.
         budget: a factor on every task's decisions. Such runs are ranked apart, as in `OUT/budget4`.
-        leaderboard: whether to show the published scores beside these. Four tasks also have some for a `budget` of 8.
+        leaderboard: whether to show the published scores beside these. Some tasks also have them for a `budget` of 8.
         reference: the algorithm for the probability of improvement; by default the best.
         out: the folder for the runs, the tables, the plots, and `scores.npz` for rliable.
         resume: whether to keep the finished runs of these algorithms. If False, they are run again.

@@ -43,15 +43,18 @@ SEARCH = "search"
 
 
 def scores_table() -> str:
-    """Return the mean scores on each task, and the large agent's lead over the linear policy."""
+    """Return the mean scores on each task that the large agent has run on, and its lead over the linear policy."""
     headers = ["task", "usual budget", "linear policy", "large agent", "search", "lead over linear", "gap closed"]
 
     rows = []
     for task in LARGE_CONFIGS:
         usual, linear, large = (runs_of(name, task) for name in (USUAL_AGENT, LARGE_LINEAR, LARGE_AGENT))
+        if not large:
+            continue
+
         search = stored_anchors()[task][SYNTHETIC].search
-        lead = _lead_text(lead_over(large, linear)) if large and linear else NO_VALUE
-        share = f"{(_score(large) - _score(usual)) / (search - _score(usual)):.0%}" if large else NO_VALUE
+        lead = _lead_text(lead_over(large, linear)) if linear else NO_VALUE
+        share = f"{(_score(large) - _score(usual)) / (search - _score(usual)):.0%}"
         rows.append([task, *map(_score_text, (usual, linear, large)), f"{search:.2f}", lead, share])
     return markdown_grid(headers, rows) + "\n"
 
@@ -63,7 +66,8 @@ def times_table() -> str:
     rows = []
     for task in LARGE_CONFIGS:
         if runs := runs_of(LARGE_AGENT, task):
-            episodes = [f"{1000 * times[task][method]:.0f} ms" for method in (LARGE_LINEAR, LARGE_AGENT, SEARCH)]
+            seconds = map(times[task].get, (LARGE_LINEAR, LARGE_AGENT, SEARCH))
+            episodes = [NO_VALUE if each is None else f"{1000 * each:.0f} ms" for each in seconds]
             minutes = fmean(run.cpu_seconds for run in runs) / 60
             rows.append([task, *episodes, f"{minutes:.0f} min", f"{runs[0].seed} to {runs[-1].seed}"])
     return markdown_grid(["task", "linear policy", "large agent", "search", "large training", "seeds"], rows) + "\n"
@@ -99,25 +103,31 @@ def _lead_text(lead: Interval) -> str:
     return f"{lead.mean:.2f} ± {lead.margin:.2f}{NOT_SIGNIFICANT * (lead.low <= 0 <= lead.high)}"
 
 
-def episode_seconds(task_name: str, linear_run: Path, large_run: Path) -> dict[str, float]:
-    """Return the mean time that each method takes for one test instance at a time, on one core."""
+def episode_seconds(task_name: str, folder: Path) -> dict[str, float]:
+    """Return the mean time of the search and of the folder's agents for one test instance at a time, on one core."""
     task = TASKS_BY_NAME[task_name]
     ((_, problem, instances),) = task.test_sets[SYNTHETIC].load(task.problem)
     instances = instances[:N_TIMED_EPISODES]
 
-    # As a rule, the linear policy needs neither torch nor its critic.
-    rule = TrainedAgent.from_run(linear_run, "last").build(problem).network.as_rule()
-    policy = TrainedAgent.from_run(large_run, "last").policy(problem)
     search = available_baselines(problem, instances)[task.search].solver
     options = SolverOptions(SEARCH_SECONDS, np.random.default_rng(0))
+    methods: dict[str, Callable[[Instance], object]] = {SEARCH: lambda instance: search(problem, instance, options)}
 
-    methods = {
-        LARGE_LINEAR: partial(_play, problem, rule),
-        LARGE_AGENT: partial(_play, problem, policy),
-        SEARCH: lambda instance: search(problem, instance, options),
-    }
+    for name in (LARGE_AGENT, LARGE_LINEAR):
+        if run := _run_in(folder, name, task_name):
+            agent = TrainedAgent.from_run(run, "last")
+            # As a rule, the linear policy needs neither torch nor its critic.
+            policy = agent.build(problem).network.as_rule() if name == LARGE_LINEAR else agent.policy(problem)
+            methods[name] = partial(_play, problem, policy)
+
     with one_thread():
         return {name: _mean_seconds(method, instances) for name, method in methods.items()}
+
+
+def _run_in(folder: Path, algorithm: str, task: str) -> Path | None:
+    """Return the folder of a finished run of this cell, if there is one."""
+    records = sorted(folder.glob(f"**/{algorithm}/{task}/seed*.json"))
+    return records[0].with_suffix("") if records else None
 
 
 def _play(problem: Problem, policy: Policy, instance: Instance) -> None:
@@ -139,9 +149,8 @@ def main() -> None:
 
     times = read_json_object(TIMES_FILE) if TIMES_FILE.exists() else {}
     for task in LARGE_CONFIGS:
-        linear, large = (sorted(folder.glob(f"**/{name}/{task}/seed*/")) for name in (LARGE_LINEAR, LARGE_AGENT))
-        if linear and large:
-            times[task] = {**episode_seconds(task, linear[0], large[0]), "machine": machine()}
+        if _run_in(folder, LARGE_AGENT, task):
+            times[task] = {**episode_seconds(task, folder), "machine": machine()}
             print(f"{task}: {times[task]}")
     write_atomically(TIMES_FILE, json.dumps(times, indent=1) + "\n")
 

@@ -8,6 +8,7 @@ from allocenv.cli.environment_page import environment_page
 from allocenv.evaluation.suite.task import REAL, SYNTHETIC
 from allocenv.problems.registry import REGISTRY
 from benchmarks.clusters import changing
+from benchmarks.leaderboard import large
 from benchmarks.leaderboard.run import tasks_page
 from benchmarks.learning import sb3_algorithms, vm_objectives
 from benchmarks.pages import (
@@ -39,6 +40,8 @@ BLOCKS: dict[str, Callable[[], str]] = {
     "sb3": overviews.sb3_table,
     "leaderboard-synthetic": partial(overviews.leaderboard_table, SYNTHETIC),
     "leaderboard-real": partial(overviews.leaderboard_table, REAL),
+    "large-scores": large.scores_table,
+    "large-times": large.times_table,
     "other-settings": other_settings.summary_table,
     "speed": overviews.speed_table,
     "examples": overviews.examples_table,

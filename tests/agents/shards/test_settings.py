@@ -6,7 +6,8 @@ import pytest
 
 import allocenv
 from allocenv.agents.config import RunConfig
-from allocenv.agents.shards.settings import widened
+from allocenv.agents.shards.settings import shard_config, widened
+from benchmarks.leaderboard.cells import LARGE_CONFIGS
 
 
 class OwnUpdate(allocenv.PPO):
@@ -31,6 +32,14 @@ def test_a_wider_config_has_more_data_and_a_higher_rate(factor, rate):
     train = config.train
     assert (train.shards, train.n_envs, train.total_steps) == (factor, factor * 48, factor * 500_000)
     assert (config.agent_params.batch_size, train.learning_rate) == (factor * 200, rate)
+
+
+@pytest.mark.parametrize("name", LARGE_CONFIGS.values())
+def test_a_large_config_can_use_eight_cores_in_both_ways(name):
+    n_envs = RunConfig.load(name).train.n_envs
+
+    assert shard_config(widened(RunConfig.load(name), 8)).train.n_envs == n_envs
+    assert shard_config(RunConfig.load(name, {"train.shards": 8})).train.n_envs == n_envs // 8
 
 
 @pytest.mark.slow

@@ -7,14 +7,17 @@ from dataclasses import fields, replace
 import numpy as np
 import pytest
 
+import allocenv
 from allocenv.agents.two_stage.params import TwoStageParams
+from allocenv.core.reporting.statistics import margin_of_error
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.scoring.results import BenchmarkResults
 from allocenv.evaluation.suite.scoring.tables import STALE, markdown_results
 from allocenv.evaluation.suite.tasks import VERSION, choose_tasks
 from benchmarks.leaderboard.anchors import anchor_files
 from benchmarks.leaderboard.archives import to_npz
-from benchmarks.leaderboard.cells import Board
+from benchmarks.leaderboard.cells import LARGE_AGENT, LARGE_BUDGET, LARGE_LINEAR, Board
+from benchmarks.leaderboard.large import lead_over, runs_of
 
 KEY = ("two_stage", "voting")
 
@@ -57,6 +60,27 @@ def test_a_stale_cell_is_marked_until_it_is_repeated(board, dependency):
     assert f"| voting | {STALE}" in table_of(stale_board)
     assert f"| two_stage{STALE} |" in table_of(stale_board)
     assert stale_board.with_runs(board.records, commit="abcd").refreshed() == board
+
+
+@pytest.mark.slow
+def test_each_budget_shows_only_its_own_published_runs():
+    usual, large = (
+        set(allocenv.benchmark(tasks="missions-projects", leaderboard=True, budget=budget).algorithms)
+        for budget in (1, LARGE_BUDGET)
+    )
+
+    assert large == {LARGE_AGENT, LARGE_LINEAR}
+    assert "two_stage" in usual - large
+    assert usual.isdisjoint(large)
+
+
+def test_a_lead_is_the_difference_of_the_scores_and_covers_the_seeds():
+    runs, other_runs = (runs_of(name, "missions-projects") for name in (LARGE_AGENT, "two_stage"))
+    scores, other_scores = ([run.scores["synthetic"] for run in cell] for cell in (runs, other_runs))
+
+    lead = lead_over(runs, other_runs)
+    assert lead.mean == pytest.approx(np.mean(scores) - np.mean(other_scores), abs=1e-4)
+    assert lead.margin > margin_of_error(other_scores)
 
 
 def test_runs_on_other_instances_or_with_another_budget_are_dropped(board):
