@@ -29,6 +29,7 @@ from allocenv.problems.registry import REGISTRY, solvers_of, spec_of
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.notes import Weight, with_weight
 from allocenv.wrappers.two_step import is_two_step
+from benchmarks.leaderboard.cells import LARGE_CONFIGS
 from tests.support.notes import words
 from tests.support.task_configs import TASK_CONFIGS
 from tests.support.training import SHORT_TRAINING, SMALL_FILE, SMALL_PARAMS, assert_same_weights
@@ -252,7 +253,9 @@ def test_all_configs_of_an_environment_validate_as_evaluate_does_by_default(name
             continue
 
         assert config.train.n_eval_episodes is None, config_name
-        if config_name not in TASK_CONFIGS.values():  # those validate on their tasks, as test_task_configs.py checks
+        if task_name := {large: task for task, large in LARGE_CONFIGS.items()}.get(config_name):
+            assert config.params == RunConfig.load(TASK_CONFIGS[task_name]).params, config_name
+        elif config_name not in TASK_CONFIGS.values():  # those validate on their tasks, as test_task_configs.py checks
             assert config.params in environments or config.params == OTHER_SETTINGS.get(config_name), config_name
 
 
