@@ -170,7 +170,8 @@ def test_the_summary_and_the_curves_come_first_and_each_problem_shows_one_episod
     assert ">Hybrid storage</a>" in summary
     assert curves.count("<svg") == unfolded.count("<svg") == 1
     assert "decisions in training" in curves
-    assert [re.findall(r'<img alt="(.*?)"', section) for section in problems] == [["The agent on i0."]] * len(PROBLEMS)
+    scene_and_chart = ["An episode of pretrained two_stage", "The agent on i0."]
+    assert [re.findall(r'<img alt="(.*?)"', section) for section in problems] == [scene_and_chart] * len(PROBLEMS)
 
     assert f"{1:016x}" not in html  # hundreds of checksums would bury the commands
 
