@@ -584,7 +584,9 @@ def benchmark(
     engine_options = EngineOptions(engine, address, processes)
     chosen_tasks = choose_tasks(tasks, quick, validation, budget)
     if leaderboard and budget > 1 and not leaderboard_records(chosen_tasks):
-        raise ArgumentError(f"`leaderboard`: no scores of these tasks are published for a `budget` of {budget}.")
+        raise ArgumentError(
+            f"`leaderboard`: no scores of these tasks are published for a `budget` of {budget}. Drop either option."
+        )
 
     folder = results_folder(_expanded(out), quick, validation, budget)
     BENCHMARK_FILES.validate_folder(folder)
