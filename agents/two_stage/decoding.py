@@ -19,6 +19,7 @@ from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation, P
 from allocenv.core.batch import Batch
 from allocenv.core.graph.graph import GRAPH, Graph
 from allocenv.core.problem.episode import EpisodeProblem
+from allocenv.core.problem.interface import view_number_of
 from allocenv.core.solving.compiled import CompilablePolicy, CompiledNetwork
 from allocenv.wrappers.conversion import from_dict
 from allocenv.wrappers.spaces import PLACEMENT, stop_rule_of
@@ -198,6 +199,9 @@ class TwoStageActor(Agent):
             placement_logits = scores.placement_logits(np.array([slot]))
             probabilities[slot] = slot_probabilities[slot] * softmax(placement_logits, sizes.placements)[0]
         return probabilities
+
+    def view_number_for(self, problem: Problem) -> int | None:
+        return view_number_of(self.problem)
 
     def _logits(self, obs: Observations) -> tuple[FloatArray, FloatArray]:
         """Return the masked logits of the slots [B, S] and the placements [B, L]. A row's stage says which count."""

@@ -1,5 +1,6 @@
 """An agent keeps the view of its training, whichever view the problem or a config has today."""
 
+from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -8,6 +9,7 @@ import pytest
 from sb3_contrib import MaskablePPO
 
 import allocenv
+from allocenv.agents.base import build_for_acting
 from allocenv.agents.config import RunConfig
 from allocenv.agents.config.layers import ConfigLayers
 from allocenv.agents.config.toml import format_toml
@@ -172,3 +174,21 @@ def test_the_default_environment_of_task_is_the_same_in_both_views():
     first, second = (allocenv.make("task", view=view).reset(seed=0)[0] for view in (1, 2))
 
     np.testing.assert_equal(first, second)
+
+
+@pytest.mark.parametrize("view", [1, 2])
+def test_a_run_that_starts_from_a_zip_file_keeps_its_view(view):
+    MaskablePPO(allocenv.SetPolicy, allocenv.make("task", view=view)).save("model.zip")
+
+    assert adapted("task/maskable_ppo", {"init": "model.zip"}).view == view
+    assert adapted("task/maskable_ppo", {"init": "model.zip", "view": 3 - view}).view == 3 - view
+
+
+@pytest.mark.parametrize("view", [1, 2])
+def test_the_model_of_a_two_stage_run_keeps_its_view(view):
+    config = RunConfig.load("task", {"view": view, "train.n_envs": 1})
+    with closing(build_for_acting(config, config.make_problem())) as agent:
+        loaded = allocenv.load(agent.model)
+
+    assert loaded.view_number_for(TaskAllocation(view=3 - view)) == view
+    assert loaded.make_env("task").problem.view == view
