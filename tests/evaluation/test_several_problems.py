@@ -4,6 +4,7 @@ import os
 import re
 import shlex
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ from PIL import Image
 
 import allocenv
 from allocenv.evaluation.files.result_files import read_results
+from allocenv.evaluation.files.saving import save_results
 from allocenv.evaluation.running import drawing, run, several
 from allocenv.utils.display.plotting import name_figure
 from allocenv.utils.processes import workers
@@ -212,6 +214,17 @@ def test_two_commands_that_save_at_once_keep_both_results(runs, out, monkeypatch
 
     assert [read_results(folder).methods[-1] for folder in folders] == ["best_fit", "greedy"]
     assert not list(Path().rglob(".saving.lock"))
+
+
+@pytest.mark.parametrize(("metric", "folder"), [("energy", "out-2"), ("cpu_us", "out")])
+def test_a_folder_that_was_taken_meanwhile_holds_only_the_same_metrics(metric, folder, tmp_path):
+    results = allocenv.evaluate("vm", against="greedy", limit=2, n_pms=4, max_moves=2)
+
+    def save(value):
+        rows = [replace(row, metrics={**row.metrics, metric: value}) for row in results.rows]
+        return save_results(replace(results, rows=rows), lambda results: [], tmp_path / "out")[0].parent
+
+    assert [save(1.0), save(2.0)] == [tmp_path / "out", tmp_path / folder]
 
 
 def test_a_command_that_has_ended_between_two_problems_can_be_repeated(runs, tmp_path):

@@ -13,6 +13,7 @@ from filelock import FileLock, Timeout
 
 from allocenv.agents.files.runs import EVALUATIONS_FOLDER
 from allocenv.core.reporting.report import Picture
+from allocenv.evaluation.analysis.behaviour import MEASURED_TIME
 from allocenv.evaluation.analysis.result_data import PICTURED
 from allocenv.evaluation.files.result_files import (
     EPISODE_PICTURES,
@@ -122,14 +123,16 @@ def _is_free(folder: Path, results: Results) -> bool:
 
 
 def _holds(folder: Path, results: Results, in_detail: bool = False) -> bool:
-    """Return whether a folder has these objectives and, `in_detail`, these metrics, checkpoints and warnings."""
+    """Return whether a folder has these objectives and metrics and, `in_detail`, these checkpoints and warnings."""
 
     def outcome(each: Results) -> object:
         rows = [(row.method, row.run, row.instance, row.seed, row.limit, row.objective) for row in each.rows]
         probes = each.identity and each.identity.probes
-        metrics = repr([row.metrics for row in each.rows])  # NaN equals itself only as a text
-        details = (metrics, each.identity, each.checkpoints, each.warnings) if in_detail else None
-        return each.problem, each.params, each.fingerprints, probes, each.details.get("reference"), rows, details
+        noise = {} if in_detail else {MEASURED_TIME: 0}
+        metrics = repr([{**row.metrics, **noise} for row in each.rows])  # NaN equals itself only as a text
+        details = (each.identity, each.checkpoints, each.warnings) if in_detail else None
+        reference = each.details.get("reference")
+        return each.problem, each.params, each.fingerprints, probes, reference, rows, metrics, details
 
     try:
         return outcome(read_results(folder)) == outcome(results)
