@@ -31,6 +31,7 @@ Only `id`, `cpu`, `memory_gib` and `pm` are required. Empty cells mean the defau
 Plans relieve overloaded machines first, and move no VMs to them.
 """
 
+import unicodedata
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -253,7 +254,7 @@ def _parse_pm(row: CsvRow, extended_resources: Sequence[str], default_ratio: flo
         id=row.name("id"),
         cells=(cell,) * n_nodes,
         per_host=_parse_extended(row, extended_resources, round_up=False),
-        active=row["status"].upper() in ("", "ACTIVE"),
+        active=_status(row) in ("", "ACTIVE"),
         rack=row["rack"],
         price=row.require("price").real(0, MAX_PRICE) if row["price"] else 0.0,
     )
@@ -316,8 +317,12 @@ def _allocate(free: Sequence[dict[str, int]], cells: Sequence[int], size: _Size)
         free[cell]["memory"] -= node_demand.memory
 
 
+def _status(row: CsvRow) -> str:
+    return unicodedata.normalize("NFKC", row["status"]).upper()
+
+
 def _pin_on_down_machines(vms: Sequence[VM], pm_rows: Sequence[CsvRow]) -> list[VM]:
-    down_pms = {row["id"] for row in pm_rows if row["status"].upper() == "DOWN"}
+    down_pms = {row["id"] for row in pm_rows if _status(row) == "DOWN"}
     reason = "run on a machine that is down"
     return [replace(vm, movable=False, pin_reason=reason) if vm.pm in down_pms else vm for vm in vms]
 

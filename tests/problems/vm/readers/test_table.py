@@ -16,7 +16,7 @@ SAMPLE = DATA / "vm" / "table"
 
 
 def read_tables(folder: Path, pms: str, vms: str) -> Cluster:
-    (folder / "pms.csv").write_text(pms)
+    (folder / "pms.csv").write_text(pms, "utf-8")
     (folder / "vms.csv").write_text(vms)
     return read_cluster(folder)
 
@@ -166,3 +166,13 @@ def test_the_column_overcommit_multiplies_the_cores_of_a_host(tmp_path: Path) ->
 
     assert cluster.active.all()
     assert cluster.capacity[0].tolist() == [48000, 32000]
+
+
+@pytest.mark.parametrize(("status", "is_active", "may_leave"), [("active", True, True), ("Down", False, False)])
+def test_a_status_may_be_typed_in_full_width_letters(tmp_path: Path, status, is_active, may_leave) -> None:
+    typed = "".join(chr(ord(letter) + 0xFEE0) for letter in status)
+    pms = f"id,cpu,memory_gib,status\na,8,32,{typed}\nb,8,32,\n"
+
+    cluster = read_tables(tmp_path, pms, "id,cpu,memory_gib,pm\nweb,2,4,a\n")
+
+    assert (cluster.active[0], cluster.movable[0]) == (is_active, may_leave)
