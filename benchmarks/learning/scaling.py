@@ -10,7 +10,8 @@
 import argparse
 import json
 import time
-from contextlib import closing
+from contextlib import ExitStack, closing
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -45,25 +46,32 @@ LABELS = {"longer": "longer, on one core", "wider": "wider, with --widen"}
 
 
 def print_iteration_times(name: str, factor: int) -> None:
-    """Let a plain and a wide training take turns, and print the mean seconds of their iterations."""
+    """Let a plain, a sharded and a wide training take turns, and print the mean time of their iterations."""
     torch.set_num_threads(1)
     config = RunConfig.load(name)
     problem = config.make_problem()
     config = with_reward_scale(config, problem, resumed_folder=None)
-    wide_config = widened(config, factor)
+    variants = {
+        f"--set train.shards={factor}": replace(config, train=replace(config.train, shards=factor)),
+        f"--widen {factor}": widened(config, factor),
+    }
 
-    with (
-        agent_builder(wide_config, EngineOptions(processes=factor)) as build_wide,
-        closing(build_agent(config, problem, Logger(None, []))) as plain,
-        closing(build_wide(wide_config, problem, Logger(None, []))) as wide,
-    ):
-        for agent in (plain, wide):
+    with ExitStack() as stack:
+        agents = [stack.enter_context(closing(build_agent(config, problem, Logger(None, []))))]
+        for variant in variants.values():
+            build = stack.enter_context(agent_builder(variant, EngineOptions(processes=factor)))
+            agents.append(stack.enter_context(closing(build(variant, problem, Logger(None, [])))))
+
+        for agent in agents:
             agent.standardise_features()
             agent.run_iteration()  # the first iteration starts the workers, and loads the kernels
-        times = [[_iteration_seconds(agent) for agent in (plain, wide)] for _ in range(N_TIMED_ITERATIONS)]
+        times = [list(map(_iteration_seconds, agents)) for _ in range(N_TIMED_ITERATIONS)]
 
-    plain_time, wide_time = np.mean(times, axis=0)
-    print(f"{name}: {plain_time:.2f} s, and with --widen {factor} {wide_time:.2f} s: {wide_time / plain_time:.2f}")
+    plain_time, *other_times = np.mean(times, axis=0)
+    ratios = (
+        f"{seconds / plain_time:.2f} with {option}" for option, seconds in zip(variants, other_times, strict=True)
+    )
+    print(f"{name}: an iteration takes {plain_time:.2f} s, and that times {' and '.join(ratios)}")
 
 
 def _iteration_seconds(agent: Trainable) -> float:
