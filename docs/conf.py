@@ -72,7 +72,7 @@ NAVIGATION = {
     "Reference": [
         *pages("generated", "command_line", "settings"),
         *pages("reference", "api", "training", "agents", "evaluation", "environments", "problems", "files"),
-        *pages("generated", "benchmark_tasks", "mission_files"),
+        *pages("generated", "benchmark_tasks", "overview_runs", "mission_files"),
         *(f"{entry.env_name} <docs/generated/{name.replace('/', '_')}>" for name, entry in REGISTRY.items()),
         "CONTRIBUTING",
         "SECURITY",

@@ -9,6 +9,7 @@ import re
 import pytest
 
 import allocenv
+from allocenv.agents.config import RunConfig
 from allocenv.cli.app import app
 from allocenv.core.reporting.statistics import Interval
 from allocenv.evaluation.files.result_files import read_results
@@ -16,7 +17,7 @@ from allocenv.problems.registry import REGISTRY
 from allocenv.problems.storage.instances.sources import find_trace
 from benchmarks.leaderboard import cells
 from benchmarks.leaderboard import run as leaderboard
-from benchmarks.pages import basis, knapsack_claim, online_agents, readme_table, recorded_systems
+from benchmarks.pages import basis, knapsack_claim, online_agents, readme_table, recorded_systems, trainings
 from benchmarks.pages.contents import BLOCKS, PAGES, generated_page, result_names
 from benchmarks.pages.marks import ROOT, STORED, marked_blocks, replace_table
 from benchmarks.pages.tables import problem_of, stored_arguments, table_names
@@ -209,6 +210,18 @@ def test_knapsack_rl_has_its_stored_figures_on_the_recorded_run():
     for method, figures in knapsack_claim.measure("grpo").items():
         for name, values in figures.items():
             assert values == pytest.approx(stored[method][name], rel=1e-6)
+
+
+@pytest.mark.parametrize("name", trainings.RIVALS)
+def test_the_learners_of_a_row_share_their_problem_and_none_gets_fewer_decisions_than_ours(name):
+    ours = trainings.training_of(name, trainings.TWO_STAGE)
+    linear, sb3 = (trainings.training_of(name, learner) for learner in (trainings.LINEAR, trainings.SB3))
+    configs = [RunConfig.load(each.config, each.overrides) for each in (ours, linear, sb3)]
+
+    assert configs[0].make_validation_problem() == configs[2].make_validation_problem()
+    assert configs[1].agent_params.network in ("linear", "linear_graph")
+    assert configs[2].agent == "maskable_ppo"
+    assert linear.decisions() == ours.decisions() <= sb3.decisions()
 
 
 def test_the_leaderboard_has_every_seed_of_every_algorithm():

@@ -12,6 +12,7 @@ from benchmarks.leaderboard import large
 from benchmarks.leaderboard.run import tasks_page
 from benchmarks.learning import sb3_algorithms, vm_objectives
 from benchmarks.pages import (
+    glance,
     knapsack_claim,
     online_agents,
     other_settings,
@@ -36,7 +37,7 @@ GENERATED = ROOT / "docs" / "generated"
 #: The function that returns each block, by the name in its marks
 BLOCKS: dict[str, Callable[[], str]] = {
     "results": readme_table.short_table,
-    "defaults": readme_table.long_table,
+    "defaults": glance.table,
     "sb3": overviews.sb3_table,
     "leaderboard-synthetic": partial(overviews.leaderboard_table, SYNTHETIC),
     "leaderboard-real": partial(overviews.leaderboard_table, REAL),
@@ -111,6 +112,7 @@ PAGES: dict[Path, Callable[[], str]] = {
     GENERATED / "settings.md": settings_page,
     GENERATED / "mission_files.md": from_code.mission_fields_page,
     GENERATED / "benchmark_tasks.md": tasks_page,
+    GENERATED / "overview_runs.md": glance.seeds_page,
     STORED / "other_settings.md": other_settings.grid_page,
 }
 for problem in REGISTRY:
@@ -128,7 +130,7 @@ def result_names() -> list[str]:
     return [
         *table_names(),
         *recorded_systems.EVALUATIONS,
-        *(f"readme/{problem}" for problem in readme_table.PROBLEMS),
+        *(f"readme/{config}" for config in readme_table.stored_figures()),
         *(f"sb3/{problem}" for problem in sb3_algorithms.PROBLEMS),
         *(f"other_settings/{grid}" for grid in other_settings.GRIDS),
         *(
