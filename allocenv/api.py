@@ -568,6 +568,7 @@ def benchmark(
         validate_same_kind,
         write_results,
     )
+    from allocenv.evaluation.suite.records import record_files
     from allocenv.evaluation.suite.task import REAL, SYNTHETIC
     from allocenv.evaluation.suite.tasks import choose_tasks
 
@@ -583,12 +584,16 @@ def benchmark(
 
     engine_options = EngineOptions(engine, address, processes)
     chosen_tasks = choose_tasks(tasks, quick, validation, budget)
-    if leaderboard and budget > 1 and not leaderboard_records(chosen_tasks):
-        raise ArgumentError(
-            f"`leaderboard`: no scores of these tasks are published for a `budget` of {budget}. Drop either option."
-        )
-
     folder = results_folder(_expanded(out), quick, validation, budget)
+    if leaderboard and budget > 1:
+        published = {record.task for record in leaderboard_records(chosen_tasks)}
+        if not published:
+            raise ArgumentError(
+                f"`leaderboard`: no scores of these tasks are published for a `budget` of {budget}. Drop either option."
+            )
+        if not (algorithms or agents or record_files(folder)):  # the other tasks would have no score
+            chosen_tasks = [task for task in chosen_tasks if task.name in published]
+
     BENCHMARK_FILES.validate_folder(folder)
     validate_same_kind(folder, quick, validation, budget)
 

@@ -1,4 +1,4 @@
-"""The classes and pickles that a config names. Those that came with it are refused, unless the user trusts them."""
+"""The classes that a config names. Those that came with it are refused, unless the user trusts them."""
 
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -15,7 +15,7 @@ from allocenv.utils.code.trust import is_code_trusted
 from allocenv.utils.display.log import warn_once
 
 _STORED_KEYS = {"name", "seed", "train", "agent_params"}
-_ADVICE = "If you trust it, write `allocenv --trust-code COMMAND`, or in Python `with allocenv.trust_code():`"
+TRUST_ADVICE = "If you trust it, write `allocenv --trust-code COMMAND`, or in Python `with allocenv.trust_code():`"
 
 
 def read_config_file(file: Path) -> dict[str, Any]:
@@ -62,14 +62,8 @@ def validate_imports(tables: Mapping[str, Any], file: Path) -> None:
         for path in import_paths(value):
             code_file = untrusted_file(path.partition(":")[0], file)
             if code_file is not None:
-                statement = f"{key}: found {path!r}, which would run the code in {code_file}. {_ADVICE}"
+                statement = f"{key}: found {path!r}, which would run the code in {code_file}. {TRUST_ADVICE}"
                 raise ConfigError.saying(str(file), statement)
-
-
-def validate_init(init: str | None, source: str, overrides: Mapping[str, Any]) -> None:
-    """Raise ConfigError if the config file `source`, and not one of the user's overrides, starts from a pickle."""
-    if Path(init or "").suffix == ".zip" and "init" not in overrides and not is_code_trusted():
-        raise ConfigError.saying(source, f"init: found {init!r}, whose pickles can run any code. {_ADVICE}")
 
 
 def import_paths(value: object) -> Iterator[str]:

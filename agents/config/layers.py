@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 from allocenv.agents.config.catalog import config_names
 from allocenv.agents.config.errors import ConfigError
+from allocenv.agents.config.imports import TRUST_ADVICE
 from allocenv.agents.config.overrides import (
     TOP_LEVEL_KEYS,
     apply_override,
@@ -43,6 +44,7 @@ from allocenv.agents.files import formats
 from allocenv.agents.registry import agent_settings
 from allocenv.problems.registry import PROBLEMS, form_name, split_form, with_users_paths
 from allocenv.utils.code.provenance import is_command_line
+from allocenv.utils.code.trust import is_code_trusted
 from allocenv.utils.display.spelling import did_you_mean
 from allocenv.utils.errors import UserError
 
@@ -78,6 +80,7 @@ class ConfigLayers:
         overrides: those of `--set`.
         stands_alone: whether the base is the user's own file, whose entries no recipe may change.
         has_input: whether `train --input` names the data, so that [own_data] applies.
+        is_from_file: whether the config was read from a file, which may be a stranger's.
     """
 
     base: ConfigTables
@@ -86,6 +89,7 @@ class ConfigLayers:
     overrides: Layer = NO_CHANGES
     stands_alone: bool = False
     has_input: bool = False
+    is_from_file: bool = False
 
     @classmethod
     def read(cls, config: ConfigSource, overrides: Mapping[str, Any] | None) -> ConfigLayers:
@@ -105,7 +109,7 @@ class ConfigLayers:
             entries = as_entries(file.tables) if layers.stands_alone else layers.file.entries
             in_force = {key: value for key, value in entries.items() if key not in layers.overrides.entries}
             validate_paths(in_force, Path(config), PROBLEMS.find(problem))
-        return layers
+        return replace(layers, is_from_file=not isinstance(config, Mapping))
 
     @classmethod
     def _of_file(cls, file: ConfigTables, changes: Layer) -> ConfigLayers:
@@ -146,6 +150,17 @@ class ConfigLayers:
         """The dotted keys that an agent's defaults must leave alone. A file that stands alone gives whole tables."""
         own_keys = as_entries(self.base.tables) if self.stands_alone else {}
         return {*(".".join(key.split(".")[:2]) for key in own_keys), *self.settings, *self.recipe}
+
+    @property
+    def may_unpickle_init(self) -> bool:
+        """Whether the user has named `init`, or trusts the file that does."""
+        return not self.is_from_file or "init" in self.overrides.entries or is_code_trusted()
+
+    def validate_init(self, init: str | None) -> None:
+        """Raise ConfigError if a config file that the user does not trust starts from a pickle."""
+        if Path(init or "").suffix == ".zip" and not self.may_unpickle_init:
+            statement = f"init: found {init!r}, whose pickles can run any code. {TRUST_ADVICE}"
+            raise ConfigError.saying(self.base.source, statement)
 
     def with_overrides(self, values: Mapping[str, Any]) -> ConfigLayers:
         """Return the layers with further overrides, which take the place of any that have the same keys."""

@@ -12,6 +12,7 @@ import numpy as np
 
 from allocenv.agents.acting.agent import Agent, Observations
 from allocenv.agents.acting.masks import softmax
+from allocenv.agents.acting.shapes import describe_shapes, feature_counts, shape_mismatch
 from allocenv.agents.acting.stop_rule import mask_unlikely_stop, stop_action
 from allocenv.agents.two_stage.compiled.inference import FrozenNetwork
 from allocenv.agents.two_stage.compiled.kernels import FORBIDDEN
@@ -22,7 +23,7 @@ from allocenv.core.problem.episode import EpisodeProblem
 from allocenv.core.problem.interface import view_number_of
 from allocenv.core.solving.compiled import CompilablePolicy, CompiledNetwork
 from allocenv.wrappers.conversion import from_dict
-from allocenv.wrappers.spaces import PLACEMENT, stop_rule_of
+from allocenv.wrappers.spaces import PLACEMENT, stop_rule_of, two_step_space
 from allocenv.wrappers.two_step import NO_CHOICE
 
 TIE = 1e-4  # on a view, the first of logits this close counts as the highest. So an exported file decides alike.
@@ -231,6 +232,10 @@ class TwoStageActor(Agent):
         # The scorer keeps the observation, so it needs a copy.
         observation = Observation._make(array.copy() for array in from_dict(obs))
         if self._scorer is None or not self._scorer.fits(observation):
+            space = two_step_space(self.problem.sizes).spaces
+            if feature_counts(obs) != feature_counts(space):
+                advice = f"It was trained on {type(self.problem).__name__}; use that problem and its parameters."
+                raise shape_mismatch(self.name, describe_shapes(space), describe_shapes(obs, batched=True), advice)
             self._scorer = self.network.scorer(observation)
 
         scorer = self._scorer

@@ -177,6 +177,14 @@ def test_the_default_environment_of_task_is_the_same_in_both_views():
 
 
 @pytest.mark.parametrize("view", [1, 2])
+def test_a_run_that_starts_from_a_zip_file_keeps_its_view(view):
+    MaskablePPO(allocenv.SetPolicy, allocenv.make("task", view=view)).save("model.zip")
+
+    assert adapted("task/maskable_ppo", {"init": "model.zip"}).view == view
+    assert adapted("task/maskable_ppo", {"init": "model.zip", "view": 3 - view}).view == 3 - view
+
+
+@pytest.mark.parametrize("view", [1, 2])
 def test_the_model_of_a_two_stage_run_keeps_its_view(view):
     config = RunConfig.load("task", {"view": view, "train.n_envs": 1})
     with closing(build_for_acting(config, config.make_problem())) as agent:
@@ -184,3 +192,12 @@ def test_the_model_of_a_two_stage_run_keeps_its_view(view):
 
     assert loaded.view_number_for(TaskAllocation(view=3 - view)) == view
     assert loaded.make_env("task").problem.view == view
+
+
+def test_the_model_of_a_two_stage_run_names_its_problem_when_it_gets_another():
+    config = RunConfig.load("task", {"train.n_envs": 1})
+    with closing(build_for_acting(config, config.make_problem())) as agent:
+        loaded = allocenv.load(agent.model)
+
+    with pytest.raises(allocenv.UserError, match=f"{loaded.name}: the agent expects .* trained on TaskAllocation"):
+        loaded.predict(allocenv.make("budget").reset(seed=0)[0])

@@ -128,7 +128,11 @@ def test_a_users_own_module_in_the_working_folder_needs_no_permission():
 
 
 @pytest.mark.parametrize("command", ["train", "tune"])
-def test_a_config_does_not_start_from_a_pickle_that_the_user_has_not_named(command, fails):
-    write_atomically("shared.toml", 'problem = "vm"\nagent = "maskable_ppo"\ninit = "start.zip"\n')
+def test_a_config_does_not_start_from_a_pickle_that_the_user_has_not_named(command, fails, monkeypatch):
+    write_atomically("shared.toml", 'problem = "task"\nagent = "maskable_ppo"\ninit = "start.zip"\n')
+    Path("start.zip").touch()
+    opened = []
+    monkeypatch.setattr("allocenv.agents.sb3.model.read_model_file", opened.append)
 
     assert "pickles can run any code" in fails(command, "shared.toml")
+    assert opened == []

@@ -58,6 +58,15 @@ def test_a_larger_budget_is_granted_and_ranked_apart(cli, fails):
     assert "--budget was 4, not 1" in fails("benchmark", "--out", "benchmark/budget4", "--leaderboard")
 
 
+def test_the_leaderboard_of_a_larger_budget_shows_the_tasks_that_have_scores(cli):
+    status, out, _ = cli("benchmark", "--budget", "8", "--leaderboard")
+
+    assert status == 0
+    assert "missions-robots" in out
+    assert "voting" not in out
+    assert "two_stage_large is not ranked" not in out
+
+
 @pytest.mark.slow
 @pytest.mark.usefixtures("small_test_sets")
 def test_the_example_is_compared_with_a_copy_in_which_one_line_differs(cli):
