@@ -21,6 +21,7 @@ from allocenv.utils.files.headers import n_filled, plain_name
 from allocenv.utils.files.io import encoding_of
 
 IOLOG_HEADERS = {"fio version 2 iolog": "fio_iolog2", "fio version 3 iolog": "fio_iolog3"}
+MAX_QUOTED_CODES = 5
 OPERATION_COLUMN = 3  # in both MSR and SPC
 MIN_BLKPARSE_WORDS = 6
 MAX_QUOTED_BYTES = 40  # how much of an unrecognised file the error message shows
@@ -62,6 +63,9 @@ def detect_format(path: str) -> str:
             expected += (
                 f". That skips {', '.join(guess.unknown_names)}: write volume for any that names a file or device"
             )
+        if guess.unknown_codes:
+            codes = ", ".join(map(repr, guess.unknown_codes[:MAX_QUOTED_CODES]))
+            expected += f". It leaves out the operations {codes}: add CODE=read or CODE=write for any that is either"
         if guess.doubt:
             expected = f"an unambiguous header, or --columns (see --help); several columns fit {guess.doubt}"
 

@@ -1,6 +1,7 @@
 """Guessing the columns of an unknown text format from its header."""
 
 import re
+import unicodedata
 from itertools import filterfalse
 from typing import NamedTuple
 
@@ -46,6 +47,7 @@ class ColumnGuess(NamedTuple):
     is_certain: bool = False
     doubt: str = ""  # which columns fit the same role, if there is no description for that reason
     unknown_names: tuple[str, ...] = ()  # of the columns that the description skips, although they may matter
+    unknown_codes: tuple[str, ...] = ()  # the operations that it leaves out, although it names others
 
 
 def guess_columns(path: str) -> ColumnGuess:
@@ -87,9 +89,9 @@ def guess_columns(path: str) -> ColumnGuess:
     )
     skipped_names = [name for name, role in zip(names, roles, strict=True) if role == SKIPPED]
     unknown_names = tuple(filterfalse(is_irrelevant, skipped_names))
-    return ColumnGuess(
-        ",".join(map(_describe_column, roles, names, columns, strict=False)), is_certain, unknown_names=unknown_names
-    )
+    unknown_codes = _unknown_codes(columns[roles.index("op")]) if "op" in roles else ()
+    description = ",".join(map(_describe_column, roles, names, columns, strict=False))
+    return ColumnGuess(description, is_certain, unknown_names=unknown_names, unknown_codes=unknown_codes)
 
 
 def is_irrelevant(name: str) -> bool:
@@ -223,9 +225,18 @@ def _guess_codes(name: str, codes: list[str]) -> str:
     if set(codes) <= {"0", "1"} and len(flag_words) == 1:
         return "1=read" if "read" in flag_words else "0=read"
 
-    assignments = []
-    for code in codes:
-        for operation, pattern in CODE_PATTERNS.items():
-            if re.match(pattern, code.lower()):
-                assignments.append(f"{code}={operation}")
+    assignments = [f"{code}={operation}" for code in codes if (operation := _guess_operation(code))]
     return ":".join(assignments) or "CODE=read"
+
+
+def _guess_operation(code: str) -> str | None:
+    """Return `read` or `write` if a code looks like either, also in full-width letters."""
+    plain_code = unicodedata.normalize("NFKC", code).lower()
+    return next((operation for operation, pattern in CODE_PATTERNS.items() if re.match(pattern, plain_code)), None)
+
+
+def _unknown_codes(column: list[str]) -> tuple[str, ...]:
+    """Return the codes that mean nothing to us, if others in the column do."""
+    codes = set(column)
+    guessed = set(filter(_guess_operation, codes))
+    return tuple(sorted(code for code in codes - guessed if code.lower() not in KNOWN_OPERATIONS)) if guessed else ()

@@ -249,6 +249,17 @@ def test_columns_are_suggested_from_names_with_spaces(write_file):
     assert_refused_with_suggestion(path, "time:ms,volume,op:RR=read:WW=write,offset:512,size:512,-")
 
 
+def test_a_suggestion_reads_full_width_operations_and_names_those_that_it_leaves_out(write_file):
+    wide_r = "\N{FULLWIDTH LATIN CAPITAL LETTER R}"
+    lines = [f"{index},{code},{PAGE_BYTES * index},4096" for index, code in enumerate(["R", "W", wide_r, "get"])]
+    path = write_file(as_text(["time_ms,op,offset,size", *lines]))
+    columns = f"time:ms,op:R=read:W=write:{wide_r}=read,offset,size"
+
+    with pytest.raises(InputError, match=f"{columns}.* leaves out the operations 'get':"):
+        read_requests(path)
+    assert read_requests(path, columns=columns).trace.requests.is_write.tolist() == [False, True, False]
+
+
 def test_columns_are_suggested_from_names_in_snake_case_and_camel_case(write_file):
     header = "request_id,response_time,timestampUs,is_write,byte_offset,length_bytes"
     lines = [f"{index},3,{5 * index},{index % 2},{PAGE_BYTES * index},4096" for index in range(9)]
