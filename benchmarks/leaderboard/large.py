@@ -1,7 +1,10 @@
 """The leaderboard's tables for the larger budget, and the time that an episode takes with each method.
 
 python -m benchmarks.leaderboard.run FOLDER --algorithms two_stage_large linear_policy_large   # the runs
-python -m benchmarks.leaderboard.large FOLDER   # then time the agents in that folder, on an idle machine
+python -m benchmarks.leaderboard.large FOLDER   # the times, on an idle machine
+
+The time of an episode hardly depends on the weights. So that one machine can time all methods within minutes, the
+timed agents are trained only briefly, in that folder.
 """
 
 import argparse
@@ -15,6 +18,7 @@ from statistics import fmean
 
 import numpy as np
 
+import allocenv
 from allocenv.agents.loading.trained import TrainedAgent
 from allocenv.agents.nn.threads import one_thread
 from allocenv.core import Instance, Problem
@@ -33,11 +37,19 @@ from allocenv.evaluation.tables.text import markdown_grid
 from allocenv.utils.code.provenance import machine
 from allocenv.utils.files.io import read_json_object, write_atomically
 from benchmarks.leaderboard.anchors import SEARCH_SECONDS
-from benchmarks.leaderboard.cells import LARGE_AGENT, LARGE_BUDGET, LARGE_CONFIGS, LARGE_LINEAR, TASKS_BY_NAME
+from benchmarks.leaderboard.cells import (
+    LARGE_AGENT,
+    LARGE_ALGORITHMS,
+    LARGE_BUDGET,
+    LARGE_CONFIGS,
+    LARGE_LINEAR,
+    TASKS_BY_NAME,
+)
 from benchmarks.pages.marks import STORED
 
 TIMES_FILE = STORED / "episode_times.json"
 N_TIMED_EPISODES = 20
+N_BRIEF_DECISIONS = 30_000
 USUAL_AGENT = "two_stage"
 SEARCH = "search"
 
@@ -104,7 +116,7 @@ def _lead_text(lead: Interval) -> str:
 
 
 def episode_seconds(task_name: str, folder: Path) -> dict[str, float]:
-    """Return the mean time of the search and of the folder's agents for one test instance at a time, on one core."""
+    """Return the mean time of the search and of the large agents for one test instance at a time, on one core."""
     task = TASKS_BY_NAME[task_name]
     ((_, problem, instances),) = task.test_sets[SYNTHETIC].load(task.problem)
     instances = instances[:N_TIMED_EPISODES]
@@ -113,21 +125,17 @@ def episode_seconds(task_name: str, folder: Path) -> dict[str, float]:
     options = SolverOptions(SEARCH_SECONDS, np.random.default_rng(0))
     methods: dict[str, Callable[[Instance], object]] = {SEARCH: lambda instance: search(problem, instance, options)}
 
-    for name in (LARGE_AGENT, LARGE_LINEAR):
-        if run := _run_in(folder, name, task_name):
-            agent = TrainedAgent.from_run(run, "last")
-            # As a rule, the linear policy needs neither torch nor its critic.
-            policy = agent.build(problem).network.as_rule() if name == LARGE_LINEAR else agent.policy(problem)
-            methods[name] = partial(_play, problem, policy)
+    for name, overrides in LARGE_ALGORITHMS.items():
+        config = LARGE_CONFIGS[task_name]
+        overrides = {**overrides, "name": f"{task_name}-{name}"}
+        (run,) = allocenv.train(config, overrides=overrides, steps=N_BRIEF_DECISIONS, out=folder).runs
+        agent = TrainedAgent.from_run(run.folder, "last")
+        # As a rule, the linear policy needs neither torch nor its critic.
+        policy = agent.build(problem).network.as_rule() if name == LARGE_LINEAR else agent.policy(problem)
+        methods[name] = partial(_play, problem, policy)
 
     with one_thread():
         return {name: _mean_seconds(method, instances) for name, method in methods.items()}
-
-
-def _run_in(folder: Path, algorithm: str, task: str) -> Path | None:
-    """Return the folder of a finished run of this cell, if there is one."""
-    records = sorted(folder.glob(f"**/{algorithm}/{task}/seed*.json"))
-    return records[0].with_suffix("") if records else None
 
 
 def _play(problem: Problem, policy: Policy, instance: Instance) -> None:
@@ -147,11 +155,7 @@ def main() -> None:
     parser.add_argument("folder", type=Path, help="the folder of the runs")
     folder = parser.parse_args().folder
 
-    times = read_json_object(TIMES_FILE) if TIMES_FILE.exists() else {}
-    for task in LARGE_CONFIGS:
-        if _run_in(folder, LARGE_AGENT, task):
-            times[task] = {**episode_seconds(task, folder), "machine": machine()}
-            print(f"{task}: {times[task]}")
+    times = {task: {**episode_seconds(task, folder), "machine": machine()} for task in LARGE_CONFIGS}
     write_atomically(TIMES_FILE, json.dumps(times, indent=1) + "\n")
 
 
