@@ -37,7 +37,8 @@ def run_stale_cells(folder: Path, algorithms: Sequence[str], tasks: Sequence[str
     for algorithm, task in Board.read().to_run():
         if algorithm in algorithms and task in tasks:
             seeds = fresh_seeds(commit, Recipe.of(algorithm, task).n_seeds)
-            records = run_cell(algorithm, task, seeds, real=True, out=folder / commit[:8], processes=processes)
+            out = folder / commit[:8] / task  # in one folder, a name could not stand for another config on each task
+            records = run_cell(algorithm, task, seeds, real=True, out=out, processes=processes)
             Board.read().with_runs(records, commit).refreshed().write()
 
 
