@@ -3,7 +3,7 @@
 python -m benchmarks.leaderboard.run FOLDER --algorithms two_stage_large linear_policy_large   # the runs
 python -m benchmarks.leaderboard.large FOLDER   # the times, on an idle machine
 
-The time of an episode hardly depends on the weights. So that one machine can time all methods within minutes, the
+The time of a decision does not depend on the weights. So that one machine can time all methods within minutes, the
 timed agents are trained only briefly, in that folder.
 """
 
@@ -78,8 +78,7 @@ def times_table() -> str:
     rows = []
     for task in LARGE_CONFIGS:
         if runs := runs_of(LARGE_AGENT, task):
-            seconds = map(times[task].get, (LARGE_LINEAR, LARGE_AGENT, SEARCH))
-            episodes = [NO_VALUE if each is None else f"{1000 * each:.0f} ms" for each in seconds]
+            episodes = [f"{1000 * times[task][name]:.0f} ms" for name in (LARGE_LINEAR, LARGE_AGENT, SEARCH)]
             minutes = fmean(run.cpu_seconds for run in runs) / 60
             rows.append([task, *episodes, f"{minutes:.0f} min", f"{runs[0].seed} to {runs[-1].seed}"])
     return markdown_grid(["task", "linear policy", "large agent", "search", "large training", "seeds"], rows) + "\n"
