@@ -13,6 +13,7 @@ from allocenv.core.reporting.rows import Row
 from allocenv.core.reporting.score import ObjectiveLabel, Scale
 from allocenv.evaluation.analysis.summary import summarize
 from allocenv.evaluation.report.charts import (
+    NAME_INCHES,
     CurveGroup,
     LearningCurve,
     _time_and_gap_by_limit,
@@ -20,6 +21,7 @@ from allocenv.evaluation.report.charts import (
     plot_gap_over_time,
     plot_gaps_by_instance,
     summary_figure,
+    wrapped,
 )
 from allocenv.evaluation.report.html import SavedEvaluation, render_report
 from allocenv.evaluation.results import Results
@@ -128,3 +130,11 @@ def test_the_methods_of_a_chart_differ_although_the_report_has_more_than_there_a
     styles = assign_styles([curves_of("abcdefgh"), curves_of("abxyz")])
 
     assert len({styles[name]["color"] for name in "abxyz"}) == 5
+
+
+def test_a_long_name_is_broken_between_its_settings_and_not_within_a_number():
+    rows = wrapped("two_stage-max_moves=10-n_pms=20-seed0", NAME_INCHES).splitlines()
+
+    assert "".join(rows) == "two_stage-max_moves=10-n_pms=20-seed0"
+    assert len(rows) > 1
+    assert all(row.endswith("-") for row in rows[:-1])
