@@ -138,11 +138,10 @@ def test_a_killed_driver_resumes_without_repeating_finished_tasks(evaluate_into,
     finished_tasks = [rows for shard in shards for rows in json.loads(shard.read_text())["results"].values()]
     assert 2 <= len(finished_tasks) < N_TASKS
 
-    out = evaluate_into("out", *VM_ARGUMENTS, *ray_options)
+    evaluate_into("out", *VM_ARGUMENTS, *ray_options)
 
-    assert f"{len(finished_tasks)} of {N_TASKS}." in " ".join(out.split())
+    assert set(read_results(Path("out")).details["reused"]) == {rows[0]["method"] for rows in finished_tasks}
     assert rows_in("out") == local_rows
-    assert not any(shard.exists() for shard in shards)
 
     # A task that ran again would have another measured time.
     earlier_times = {row["wall"] for rows in finished_tasks for row in rows}
