@@ -591,7 +591,7 @@ def benchmark(
             raise ArgumentError(
                 f"`leaderboard`: no scores of these tasks are published for a `budget` of {budget}. Drop either option."
             )
-        if not (algorithms or agents or record_files(folder)):  # the other tasks would have no score
+        if tasks == "all" and not (algorithms or agents or record_files(folder)):  # the others would have no score
             chosen_tasks = [task for task in chosen_tasks if task.name in published]
 
     BENCHMARK_FILES.validate_folder(folder)

@@ -67,6 +67,13 @@ def test_the_leaderboard_of_a_larger_budget_shows_the_tasks_that_have_scores(cli
     assert "two_stage_large is not ranked" not in out
 
 
+def test_the_leaderboard_of_a_larger_budget_keeps_a_task_that_the_user_has_named(cli):
+    status, out, _ = cli("benchmark", "--budget", "8", "--leaderboard", "--tasks", "vm-plain,voting")
+
+    assert status == 0
+    assert "voting" in out
+
+
 @pytest.mark.slow
 @pytest.mark.usefixtures("small_test_sets")
 def test_the_example_is_compared_with_a_copy_in_which_one_line_differs(cli):
