@@ -82,7 +82,7 @@ def words_in(text):
 def test_the_first_tutorial_shows_the_words_that_its_commands_print(succeeds):
     page = (DOCS / "tutorials" / "getting_started.md").read_text("utf-8")
     shorter = {"train": ["--steps", "64"], "evaluate": SHORTER_COMMANDS["evaluate"]}
-    left_to_chance = re.compile(r"better|worse|\((checkpoint at|out of time).*?\)")
+    left_to_chance = re.compile(r"better|worse|out of time|checkpoint at \S+ of \S+ decisions")
 
     examples = re.findall(r"```bash\n(.*)\n```\n\n```text\n([^`]*)```", page)
     for line, shown in examples:

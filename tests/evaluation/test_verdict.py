@@ -15,7 +15,9 @@ from allocenv.agents.cma_es.agent import CmaEsAgent
 from allocenv.agents.training.event_file import read_scalars
 from allocenv.agents.training.tensorboard import BEST_OBJECTIVE_TAG, BEST_SCORE_TAG
 from allocenv.core.instances.instance_sets import TEST
+from allocenv.evaluation.conclusion.text import print_validation
 from allocenv.evaluation.inputs.train_results import runs_apart
+from allocenv.utils.display.console import printed_text
 from allocenv.utils.hashing import fingerprint
 from tests.support.machines import MACHINES, Machines, fastest
 from tests.support.sales_desk import with_rules
@@ -101,12 +103,30 @@ def test_all_figures_are_those_of_the_chosen_checkpoint_and_not_of_the_last(monk
     assert f" {run.validation.objective:.2f} " in succeeds("compare", run.folder)
 
 
-def test_the_seeds_share_a_line_with_their_mean_and_range(cli):
+def test_the_seeds_share_a_result_with_their_mean_and_range(cli):
     _, out, _ = cli("train", f"{SHOP}/cma_es", "--seeds", 2, *BRIEFLY)
 
     costs = [read_scalars(run, BEST_OBJECTIVE_TAG)[-1].value for run in Path("runs").glob("*/cma_es/*")]
-    printed = re.search(r"→ (\S+) .* mean of 2 seeds, from (\S+) to (\S+)", out).groups()
+    printed = re.search(r"→ (\S+) .*\n +mean of 2 seeds, from (\S+) to (\S+)", out).groups()
     assert list(map(float, printed)) == pytest.approx([np.mean(costs), min(costs), max(costs)], rel=1e-3)
+
+
+def test_remarks_stand_below_the_result_so_that_it_fits_a_narrow_terminal():
+    first, second = train(seeds=2).runs
+    late = replace(first.validation, step=12_160, last_step=12_160)
+    runs = [replace(first, validation=late), replace(second, validation=replace(late, step=5_760))]
+
+    def lines_of(runs):
+        return printed_text(lambda console: print_validation(console, runs)).splitlines()
+
+    (result,) = lines_of(runs[:1])
+    indent = " " * result.index("12,160")
+
+    assert lines_of(runs[1:]) == [result, f"{indent}checkpoint at 5,760 of 12,160 decisions"]
+    assert lines_of(runs)[0] == result
+    assert re.fullmatch(
+        rf"{indent}mean of 2 seeds, from \S+ to \S+; 1 seed at an earlier checkpoint", lines_of(runs)[1]
+    )
 
 
 def test_a_built_in_problem_gets_its_verdict_only_from_evaluate(cli):
