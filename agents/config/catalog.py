@@ -24,7 +24,7 @@ def configs_for_problem(problem: str) -> dict[str, str]:
     """Return a mapping from each of the problem's built-in config names to the agent it trains."""
     agent_by_config = {}
     for name in config_names():
-        tables = read_toml(find_config(name))
+        tables = read_toml(CONFIG_FOLDER / f"{name}.toml")
         if tables.get("problem") == problem:
             agent_by_config[name] = tables["agent"]
     return agent_by_config
