@@ -91,7 +91,7 @@ def test_with_dead_ends_the_gap_covers_the_valid_plans_and_says_so(files, succee
 def test_a_file_may_hold_several_instances(files):
     problem = registered(read_instance=lambda self, path: (instance for instance in NAMED.values()))
 
-    assert allocenv.evaluate(problem, instances=files / "small.txt").labels == ["small-1", "small-2"]
+    assert allocenv.evaluate(problem, instances=files / "small.txt", against="rule").labels == ["small-1", "small-2"]
 
 
 def test_an_error_of_the_reader_names_the_file(files):
@@ -104,7 +104,7 @@ def test_an_error_of_the_reader_names_the_file(files):
 @pytest.mark.parametrize("members", [{}, {"sampling_params": ()}], ids=["with a source", "without"])
 @pytest.mark.parametrize("instances", [NAMED, "tests.support.machines:NAMED"])
 def test_instances_keep_their_names(instances, members):
-    assert allocenv.evaluate(registered(**members), instances=instances).labels == list(NAMED)
+    assert allocenv.evaluate(registered(**members), instances=instances, against="rule").labels == list(NAMED)
 
 
 def test_a_stored_set_holds_the_same_instances(succeeds):

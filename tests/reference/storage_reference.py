@@ -99,7 +99,10 @@ class SlowStorage:
 
     def device_of(self, page):
         """Return the index of the device that holds the page."""
-        return next(index for index, device in enumerate(self.devices) if page in device.pages)
+        for index, device in enumerate(self.devices):
+            if page in device.pages:
+                return index
+        raise KeyError(page)
 
     def serve(self, target, lined_up=None):
         """Serve the next request, and return its latency. `make_room` describes `lined_up`."""
