@@ -65,6 +65,7 @@ def test_the_leaderboard_of_a_larger_budget_shows_the_tasks_that_have_scores(cli
     assert "missions-robots" in out
     assert "voting" not in out
     assert "two_stage_large is not ranked" not in out
+    assert "CPU minutes depend on the machine" in out
 
 
 def test_the_leaderboard_of_a_larger_budget_keeps_a_task_that_the_user_has_named(cli):

@@ -24,8 +24,10 @@ MAX_HEADER_WIDTH = 46  # of the algorithms' columns in one terminal table; furth
 MIN_COLUMN_WIDTH = 6
 COLUMN_GAP = 3
 
+MACHINES_DIFFER = "CPU minutes depend on the machine, and the published runs were made on several."
 SHORT_LEGEND = (
     "On each task, the naive baseline scores 0 and the best heuristic scores 1.",
+    MACHINES_DIFFER,
     "Run with --list to see which methods these are. See table.md for the other columns.",
 )
 
@@ -169,6 +171,7 @@ def _legend(results: BenchmarkScores) -> list[str]:
         "mean, is that of their middle half. P(beats X) is the chance of a higher score than X on a random",
         "task, however small the lead. Intervals are over seeds and test instances. They need two seeds.",
         "CPU minutes are the training time of one seed.",
+        MACHINES_DIFFER,
     ]
     if REAL in results.tracks:
         lines.append("No agent trains on the public data, but we studied it while designing the generators.")
