@@ -1,5 +1,6 @@
 """`allocenv benchmark`: what it takes, what it reports, and how it survives failures."""
 
+import io
 import json
 import shutil
 import subprocess
@@ -16,7 +17,9 @@ from allocenv.agents.loading.rules import load_rule
 from allocenv.agents.training import loop
 from allocenv.evaluation.suite.anchors import stored_anchors
 from allocenv.evaluation.suite.records import record_files, write_record
+from allocenv.evaluation.suite.scoring.tables import print_results
 from allocenv.evaluation.suite.task import SYNTHETIC
+from allocenv.utils.display.console import report_console
 from tests.support.benchmark_entries import FixedChoice
 from tests.support.waiting import wait_until
 
@@ -66,6 +69,21 @@ def test_the_leaderboard_of_a_larger_budget_shows_the_tasks_that_have_scores(cli
     assert "voting" not in out
     assert "two_stage_large is not ranked" not in out
     assert "CPU minutes depend on the machine" in out
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("width", [80, 100])
+def test_the_leaderboard_fits_a_terminal_without_breaking_a_name(width, tmp_path):
+    results = allocenv.benchmark(leaderboard=True, out=tmp_path / "board")
+    console = report_console(file=io.StringIO(), width=width)
+
+    print_results(results, console)
+
+    rows = [line for line in console.file.getvalue().splitlines() if line.startswith(" ") and line.strip()]
+    first_words = {row.split()[0].rstrip("†") for row in rows}
+    assert {task.name for task in results.tasks} | set(results.algorithms) <= first_words
+    assert {"oracle", "minutes"} <= {word for row in rows for word in row.split()}
+    assert max(map(len, rows)) <= width
 
 
 def test_the_leaderboard_of_a_larger_budget_keeps_a_task_that_the_user_has_named(cli):

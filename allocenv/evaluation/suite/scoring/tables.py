@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 import numpy as np
 from rich.console import Console
+from rich.table import Table
 
 from allocenv.core.reporting.differences import format_difference
 from allocenv.core.reporting.score import ObjectiveLabel
@@ -20,15 +21,12 @@ NO_VALUE = "–"
 STALE = "†"
 REFERENCES = ["handwritten", "search", "oracle"]
 OBJECTIVES_TITLE = "Mean objectives on synthetic test data (↑ higher is better, ↓ lower is better)"
-MAX_HEADER_WIDTH = 46  # of the algorithms' columns in one terminal table; further ones get another
-MIN_COLUMN_WIDTH = 6
-COLUMN_GAP = 3
 
 MACHINES_DIFFER = "CPU minutes depend on the machine, and the published runs were made on several."
 SHORT_LEGEND = (
     "On each task, the naive baseline scores 0 and the best heuristic scores 1.",
-    MACHINES_DIFFER,
     "Run with --list to see which methods these are. See table.md for the other columns.",
+    MACHINES_DIFFER,
 )
 
 
@@ -42,13 +40,12 @@ class Grid(NamedTuple):
 def print_results(results: BenchmarkScores, console: Console) -> None:
     """Print each track's scores by task, the ranking, and what the reader must know about them."""
     for track in results.tracks:
-        for algorithms in _column_groups(in_order(results)):
-            console.print(summary_table(title(results, track), *task_grid(results, track, algorithms)))
+        _print_grid(console, title(results, track), task_grid(results, track, in_order(results)))
         if results.scores(track):
-            console.print(summary_table("", *ranking_grid(results, track)))
+            _print_grid(console, "", ranking_grid(results, track))
 
     if len(results.algorithms) == 1 and (objectives := objectives_grid(results)):
-        console.print(summary_table(OBJECTIVES_TITLE, *objectives))
+        _print_grid(console, OBJECTIVES_TITLE, objectives)
 
     print_lines(console, [*SHORT_LEGEND, *_cautions(results)])
 
@@ -80,7 +77,7 @@ def title(results: BenchmarkScores, track: str) -> str:
 
 
 def task_grid(results: BenchmarkScores, track: str, algorithms: Sequence[str] | None = None) -> Grid:
-    """Return the mean score of each algorithm on each task. Only a table of all of them has room for a rule's name."""
+    """Return the mean score of each algorithm on each task. Without `algorithms`, it names the handwritten rules."""
     has_room = algorithms is None
     algorithms = algorithms or in_order(results)
 
@@ -218,15 +215,24 @@ def in_order(results: BenchmarkScores) -> list[str]:
     return list(dict.fromkeys([*results.scores(), *results.algorithms]))
 
 
-def _column_groups(algorithms: Sequence[str]) -> list[list[str]]:
-    """Divide the algorithms among as few tables as fit a terminal."""
-    groups: list[list[str]] = [[]]
-    for algorithm in algorithms:
-        width = sum(max(len(name), MIN_COLUMN_WIDTH) + COLUMN_GAP for name in [*groups[-1], algorithm])
-        if groups[-1] and width > MAX_HEADER_WIDTH:
+def _print_grid(console: Console, heading: str, grid: Grid) -> None:
+    """Print a table. The columns that would leave no room for the names go into further tables."""
+
+    def table_of(columns: Sequence[int]) -> Table:
+        headers, *rows = ([cells[column] for column in (0, *columns)] for cells in (grid.headers, *grid.rows))
+        return summary_table(heading, headers, rows)
+
+    # A table is never measured as wider than its room, so the room is widened to see whether it is too wide.
+    more_room = console.options.update_width(console.width + 1)
+
+    groups: list[list[int]] = [[]]
+    for column in range(1, len(grid.headers)):
+        if groups[-1] and console.measure(table_of([*groups[-1], column]), options=more_room).maximum > console.width:
             groups.append([])
-        groups[-1].append(algorithm)
-    return groups
+        groups[-1].append(column)
+
+    for columns in groups:
+        console.print(table_of(columns))
 
 
 def _task_cell(results: BenchmarkScores, algorithm: str, task: Task, track: str) -> str:
