@@ -56,7 +56,8 @@ def look_up(
 
     missing = [name for name in wanted if name not in value_by_name]
     if value_by_name and len(missing) == len(wanted):
-        raise InputError.saying(source, f"none of its names is one of this instance's, such as {missing[0]}")
+        advice = "Check their spelling, or choose a `source` whose instances have these names"
+        raise InputError.saying(source, f"none of its names is one of this instance's, such as {missing[0]}. {advice}")
     if missing and default is None:
         raise InputError.saying(source, f"it has no row for {missing[0]}. Add one, or pass a `default`")
     return np.array([value_by_name.get(name, default) for name in names], dtype)

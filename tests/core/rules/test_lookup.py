@@ -39,7 +39,7 @@ def test_numbers_and_words_come_in_the_order_of_the_names(look_up):
     [
         ("vm,mark\nVM_0,1\n", {"default": 0}, r"line 2, field vm: found 'VM_0'.*did you mean `vm_0`"),
         ("vm,mark\nvm-0,1\n", {"default": 0}, "found 'vm-0'"),
-        ("vm,mark\nVM_0,1\n", {"default": 0, "ignore_others": True}, "none of its names"),
+        ("vm,mark\nVM_0,1\n", {"default": 0, "ignore_others": True}, "none of its names.*choose a `source`"),
         ("vm,mark\nvm_0,1\nvm_0,2\n", {"default": 0}, "line 3.*only once"),
         ("vm,mark\nvm_0,1\n", {}, "no row for vm_1"),
         ("vm,mark\nvm_0,\n", {"default": 0}, "expected a number"),
